@@ -1,4 +1,5 @@
-//! Adds up the cost of a finished call: the items of the model that produced the response, and those of each model that it called.
+//! Adds up the cost of a finished call: the items of the model that produced the response, and those of each model that
+//! it called.
 
 use crate::tool_costs::{ToolCosts, endpoint_kind};
 use dialects::chat::{BillingTier, Usage};
@@ -32,9 +33,10 @@ impl Biller<'_> {
             let price = match (call.model.as_deref(), call.tool) {
                 (None, None) => Some(self.price.clone()),
                 (model, _) => {
-                    let of_tool = || self.tools?.own_price(call);
-                    let own = model.and_then(|model| self.prices.get(model)).filter(Price::is_known).or_else(of_tool);
-                    own.or_else(|| self.model_price(model?))
+                    let tool_price = || self.tools?.own_price(call);
+                    let explicit =
+                        model.and_then(|model| self.prices.get(model)).filter(Price::is_known).or_else(tool_price);
+                    explicit.or_else(|| self.model_price(model?))
                 }
             };
             let terms = BillingTerms { kind: endpoint_kind(call.tool), ..self.terms };

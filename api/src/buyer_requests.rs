@@ -27,7 +27,7 @@ const WAIT_MS: HeaderValue = HeaderValue::from_static("1000");
 /// Serves one request from a buyer.
 ///
 /// # Errors
-/// Returns the errors of [`pipeline::infer`], [`Error::BadPass`] if the pass is invalid, and [`Error::TakenBack`] if
+/// Returns the errors of [`pipeline::infer`], [`Error::BadPass`] if the pass is invalid, and [`Error::Preempted`] if
 /// the request is preempted.
 pub(crate) async fn infer(
     app: &App,
@@ -36,16 +36,16 @@ pub(crate) async fn infer(
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     let (mut head, body) = request.into_parts();
-    let visit = app.marketplace.authenticate_buyer(&head.headers)?;
-    let found = app.pools.find(visit.pool()).ok_or_else(|| Error::UnknownModel { model: visit.pool().to_owned() })?;
+    let buyer = app.marketplace.authenticate_buyer(&head.headers)?;
+    let found = app.pools.find(buyer.pool()).ok_or_else(|| Error::UnknownModel { model: buyer.pool().to_owned() })?;
     let limits = app.board.limits(&found.pool.label).unwrap_or(found.pool.limits);
-    context.caller = Some(visit.caller(&limits));
+    context.caller = Some(buyer.caller(&limits));
     let body = body::collect(&app.bodies, &head.headers, body, context).await?;
     let hash = off_reactor(&body, |body| hex::encode(Sha256::digest(body))).await?;
-    let (deal, sale) = visit.accept(&head.headers, &hash, context.arrival.id.0).await?;
+    let (deal, sale) = buyer.accept(&head.headers, &hash, context.arrival.id.0).await?;
     (context.body, context.deal) = (Some(body), Some(deal));
     head.headers.insert(const { HeaderName::from_static("x-tokligence-timeout-ms") }, WAIT_MS);
-    let ended = sale.ended.clone();
+    let preempted = sale.ended.clone();
     let request = Box::new(Request::from_parts(head, Body::empty()));
     tokio::select! {
         outcome = pipeline::infer(app, route, Origin::Buyer, request, context) => {
@@ -55,7 +55,7 @@ pub(crate) async fn infer(
             };
             outcome.map(sold).map_err(to_buyer_error)
         }
-        () = ended.cancelled() => Err(Error::TakenBack),
+        () = preempted.cancelled() => Err(Error::TakenBack),
     }
 }
 

@@ -59,11 +59,11 @@ pub(crate) fn preflight<B>(request: &Request<B>) -> Option<Response<Body>> {
         return None;
     }
     let mut response = Response::new(Body::empty());
-    let said = response.headers_mut();
-    said.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, DELETE"));
-    said.insert(header::ACCESS_CONTROL_MAX_AGE, MAX_AGE);
-    if let Some(wanted) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
-        said.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, wanted.clone());
+    let response_headers = response.headers_mut();
+    response_headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, DELETE"));
+    response_headers.insert(header::ACCESS_CONTROL_MAX_AGE, MAX_AGE);
+    if let Some(requested) = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
+        response_headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, requested.clone());
     }
     Some(response)
 }

@@ -108,7 +108,7 @@ impl CostEstimate {
 
     /// Returns the pool that updates its typical usage from this request when it completes.
     pub(crate) fn usage_learner(&self, choices: u64) -> Option<UsageLearner> {
-        if self.is_fixed || self.of_kind.as_ref().is_some_and(|of| !of.measure.kind.is_like_chat()) {
+        if self.is_fixed || self.of_kind.as_ref().is_some_and(|endpoint| !endpoint.measure.kind.is_like_chat()) {
             return None;
         }
         let is_small = self.cap.is_some_and(|cap| cap <= typical_output::INITIAL_OUTPUT_TOKENS);
@@ -123,7 +123,7 @@ impl CostEstimate {
                 price
             }
             None => match self.own_price.take() {
-                Some(own) => *own,
+                Some(model_price) => *model_price,
                 None => return,
             },
         };
@@ -167,16 +167,16 @@ impl CostEstimate {
     /// `output` tokens. At least one call is allowed. Returns whether the cap changed.
     pub(crate) fn fit_tool_calls(&mut self, kind: QuotaKind, free: u64, output: u64) -> bool {
         let (Some(tools), Some(cap), Some(worst)) = (&self.tools, self.tool_cap, self.worst) else { return false };
-        let least = self.cost_without_capped_tools(&WorstCase { output_max: output.min(worst.output_max), ..worst });
-        let allowed = free.saturating_sub(least) / 2;
+        let minimum = self.cost_without_capped_tools(&WorstCase { output_max: output.min(worst.output_max), ..worst });
+        let allowed = free.saturating_sub(minimum) / 2;
         let mut fits = 1;
-        let mut most = cap.most;
-        while fits < most {
-            let middle = most - (most - fits) / 2;
+        let mut maximum = cap.most;
+        while fits < maximum {
+            let middle = maximum - (maximum - fits) / 2;
             if tools.capped_nano_usd(ToolCap { most: middle, ..cap }) <= allowed {
                 fits = middle
             } else {
-                most = middle - 1
+                maximum = middle - 1
             }
         }
         let is_lower = kind.is_budget() && fits < cap.most;
@@ -201,10 +201,10 @@ impl CostEstimate {
     /// Returns the highest output cap per choice at which the request needs no more than `free`.
     pub(crate) fn affordable_output(&self, kind: QuotaKind, free: u64) -> u64 {
         let mut fits = 0;
-        let mut most = self.worst_case_output();
-        while fits < most {
-            let middle = most - (most - fits) / 2;
-            if self.quota_needed(kind, middle) <= free { fits = middle } else { most = middle - 1 }
+        let mut maximum = self.worst_case_output();
+        while fits < maximum {
+            let middle = maximum - (maximum - fits) / 2;
+            if self.quota_needed(kind, middle) <= free { fits = middle } else { maximum = middle - 1 }
         }
         fits
     }
@@ -234,8 +234,8 @@ impl CostEstimate {
     /// Returns the output allowance per choice while other requests have reserved part of the same quota. Those
     /// requests are unlikely to use their full reservations.
     pub(crate) fn contended_output(&self) -> u64 {
-        let most = self.worst_case_output();
-        self.worst.map_or(most, |worst| worst.while_held.saturating_add(worst.reasoning).min(most))
+        let maximum = self.worst_case_output();
+        self.worst.map_or(maximum, |worst| worst.while_held.saturating_add(worst.reasoning).min(maximum))
     }
 
     /// Caps an uncapped request while other requests are running.
@@ -243,10 +243,10 @@ impl CostEstimate {
     /// The request reserves the usual allowance, or a fraction of the remaining quota if that is more. Otherwise, a few
     /// such requests would reserve a whole budget and use little of it.
     fn cap_to_quota_share(&mut self, quotas: impl Iterator<Item = (QuotaKind, u64)>) {
-        let least = self.contended_output();
+        let minimum = self.contended_output();
         let parts = quotas.map(|(kind, free)| self.affordable_output(kind, free / QUOTA_SHARE_DIVISOR));
         if let Some(part) = parts.min() {
-            self.cap_at(part.max(least));
+            self.cap_at(part.max(minimum));
         }
     }
 }
@@ -276,11 +276,11 @@ fn has_hard_quota<'a>(tenants: impl Iterator<Item = &'a TenantLimits>, which: im
 
 /// Returns the output cap that keeps a request within the caller's per-request token limit.
 fn cap_to_request_limit(caller: &Caller, prompt: u64, output_max: u64, choices: u64) -> Result<u64, Error> {
-    let Some(most) = caller.request_tokens_max else { return Ok(output_max) };
-    match most.saturating_sub(prompt) / choices.max(1) {
+    let Some(maximum) = caller.request_tokens_max else { return Ok(output_max) };
+    match maximum.saturating_sub(prompt) / choices.max(1) {
         0 => Err(Rejection::NeverFits {
             dimension: Dimension::Tokens,
-            most,
+            most: maximum,
             of: LimitOwner::UncheckedKeys,
             oversize: None,
         }

@@ -44,11 +44,11 @@ pub(crate) async fn count(
     pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let wire = route.wire;
-    let asked = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
-    let model = route.model.as_deref().unwrap_or(&asked.head.model);
+    let outline = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
+    let model = route.model.as_deref().unwrap_or(&outline.head.model);
     let found = pipeline::find(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());
-    let tokens = prompt_tokens::count(&Arc::new(asked), &body, found.pool.tokenizer).await?;
+    let tokens = prompt_tokens::count(&Arc::new(outline), &body, found.pool.tokenizer).await?;
     let mut response = Response::new(Body::from(wire.token_count_body(tokens)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)

@@ -56,7 +56,7 @@ pub(crate) async fn authenticate_key(
     match lookup {
         Ok(caller) => check_address(caller, client),
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
-        Err(LookupError::Token(why)) => Err(Error::BadToken { why }),
+        Err(LookupError::Token(reason)) => Err(Error::BadToken { why: reason }),
         Err(LookupError::StoresDown) => identity.fail_open_caller(presented, client).ok_or(Error::KeysUnavailable),
     }
 }
@@ -90,6 +90,6 @@ pub(crate) fn key_from_headers(headers: &HeaderMap) -> Option<&str> {
 
 /// Returns the API key from the query string, where Gemini clients may put it.
 fn key_from_query(uri: &Uri) -> Option<&str> {
-    let is_geminis = ["/v1beta/models", "/v1/models"].iter().any(|start| uri.path().starts_with(start));
-    base::query::get_raw(uri.query().filter(|_| is_geminis)?, "key").filter(|key| !key.is_empty())
+    let is_gemini = ["/v1beta/models", "/v1/models"].iter().any(|start| uri.path().starts_with(start));
+    base::query::get_raw(uri.query().filter(|_| is_gemini)?, "key").filter(|key| !key.is_empty())
 }

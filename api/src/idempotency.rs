@@ -37,8 +37,8 @@ const TRIES_MAX: usize = 20;
 /// Serves a request that has an idempotency key, or returns the stored response of the first request with that key.
 ///
 /// # Errors
-/// Returns the errors of [`pipeline::infer`], or [`Error::KeyReused`], [`Error::OutcomeUnknown`] or
-/// [`Error::KeysUndecided`] if the key can be neither claimed nor replayed.
+/// Returns the errors of [`pipeline::infer`], or [`Error::IdempotencyKeyReused`], [`Error::OutcomeUnknown`] or
+/// [`Error::IdempotencyUnavailable`] if the key can be neither claimed nor replayed.
 pub(crate) async fn infer(
     app: &App,
     route: Route,
@@ -58,25 +58,27 @@ pub(crate) async fn infer(
         ));
     }
     // End users who share an API key must not receive each other's responses.
-    let person = caller.end_user_source().and(caller.user);
-    let key = short_hash(&[&caller.key_id, person.as_ref().map_or(&[], |id| &id[..]), key]);
+    let end_user = caller.end_user_source().and(caller.user);
+    let key = short_hash(&[&caller.key_id, end_user.as_ref().map_or(&[], |id| &id[..]), key]);
     let (body, upload) = body::collect_any(&app.bodies, (&route, &head.headers), body, context).await?;
     // Gemini streams have two formats under the same path.
     let place = format!("{} {}\n", head.uri.path(), route.is_array);
     let files = upload.as_ref().map_or_else(Vec::new, |upload| upload.digest.to_vec());
-    let asked = off_reactor(&body, move |body| short_hash(&[place.as_bytes(), body, &files])).await?;
+    let request_hash = off_reactor(&body, move |body| short_hash(&[place.as_bytes(), body, &files])).await?;
     if let Some(upload) = upload {
         head.extensions.insert(upload);
     }
-    let right = match claim_key(&app.answers, KeyedRequest { owner: caller.key_id, key, asked }, context).await? {
-        KeyClaim::Answered(kept) => return Ok(kept.into_response()),
-        KeyClaim::AnswerRight(right) => right,
+    let claim = match claim_key(&app.answers, KeyedRequest { owner: caller.key_id, key, asked: request_hash }, context)
+        .await?
+    {
+        KeyClaim::Answered(stored) => return Ok(stored.into_response()),
+        KeyClaim::AnswerRight(claim) => claim,
     };
     context.body = Some(body);
     let request = Box::new(Request::from_parts(head, Body::empty()));
     let outcome = pipeline::infer(app, route, Origin::Client, request, context).await;
-    let Some(right) = right else { return outcome };
-    store_outcome(app, right, outcome, context).await
+    let Some(claim) = claim else { return outcome };
+    store_outcome(app, claim, outcome, context).await
 }
 
 fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
@@ -94,11 +96,11 @@ enum KeyClaim {
 
 /// Claims the idempotency key, or waits for the response of the request that has claimed it.
 async fn claim_key(
-    answers: &ResponseStoreHandle,
+    response_store: &ResponseStoreHandle,
     keyed: KeyedRequest,
     context: &RequestContext,
 ) -> Result<KeyClaim, Error> {
-    let Some(store) = answers.store() else { return Ok(KeyClaim::AnswerRight(None)) };
+    let Some(store) = response_store.store() else { return Ok(KeyClaim::AnswerRight(None)) };
     // The last request whose stored response was looked up and not found.
     let mut empty = None;
     for _ in 0..TRIES_MAX {
@@ -106,7 +108,7 @@ async fn claim_key(
         let claim = match known {
             Some(claim) => claim,
             None => match store.claim(keyed, context.arrival.id).await? {
-                ClaimResult::AnswerRight(right) => return Ok(KeyClaim::AnswerRight(Some(right))),
+                ClaimResult::AnswerRight(acquired) => return Ok(KeyClaim::AnswerRight(Some(acquired))),
                 ClaimResult::By(claim) => claim,
                 ClaimResult::Over => continue,
             },
@@ -120,7 +122,7 @@ async fn claim_key(
             return Err(Error::OutcomeUnknown);
         }
         match store.fetch_response(node, request).await {
-            Ok(Some(kept)) => return Ok(KeyClaim::Answered(kept)),
+            Ok(Some(stored)) => return Ok(KeyClaim::Answered(stored)),
             Ok(None) => empty = Some(request),
             Err(cause) => {
                 tracing::warn!(request_id = %context.arrival.id, cause = cause.to_string(), "failed to fetch the stored response for an idempotency key");
@@ -134,12 +136,12 @@ async fn claim_key(
 /// Stores a request's outcome. A failed request that cost nothing releases its key, so that a retry is executed.
 async fn store_outcome(
     app: &App,
-    right: ResponseClaim,
+    claim: ResponseClaim,
     outcome: Result<Response<Body>, Error>,
     context: &RequestContext,
 ) -> Result<Response<Body>, Error> {
     match outcome {
-        Ok(response) if response.status().is_success() || context.was_charged => Ok(TeeBody::wrap(response, right)),
+        Ok(response) if response.status().is_success() || context.was_charged => Ok(TeeBody::wrap(response, claim)),
         Err(error) if context.was_charged => {
             let subject = context.subject(&app.admission, &error);
             let mut response = envelope::respond_with_subject(&error, &subject, context.family, context.arrival.id);
@@ -147,11 +149,11 @@ async fn store_outcome(
             response.headers_mut().insert("x-should-retry", HeaderValue::from_static("false"));
             let (head, body) = response.into_parts();
             let body = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
-            right.save(SavedResponse::from_head(&head, context.arrival.id), &body).await;
+            claim.save(SavedResponse::from_head(&head, context.arrival.id), &body).await;
             Err(error)
         }
         outcome => {
-            right.release().await;
+            claim.release().await;
             outcome
         }
     }

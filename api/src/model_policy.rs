@@ -7,7 +7,8 @@ use engine::routing::{Pool, ResolvedModel};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// The names by which policy can refer to one model: the requested name, the name after aliases, and the configured name or pattern.
+/// The names by which policy can refer to one model: the requested name, the name after aliases, and the configured
+/// name or pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ModelNames([Arc<str>; 3]);
 

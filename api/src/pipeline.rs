@@ -83,7 +83,7 @@ struct ReadRequest {
     caller: Arc<Caller>,
     presented: PresentedCredentials,
     original: OriginalRequest,
-    /// The policy that turned `original` into `body`, `asked` and `screening`.
+    /// The policy that turned `original` into `body`, `outline` and `screening`.
     policy: AppliedPolicy,
     /// The session that the request counts toward, if its key has session limits.
     session: Option<Box<Session>>,
@@ -107,7 +107,7 @@ struct ReadRequest {
     renewal: Option<Box<Renewal>>,
     /// The connection that the request kept during the renewal.
     checkout: Option<Checkout>,
-    /// The firewall rules for the response.
+    /// The guardrail rules for the response.
     screening: Option<Arc<ResponseRules>>,
     /// The files of a multipart request.
     upload: Option<Arc<Upload>>,
@@ -244,8 +244,8 @@ fn respond_with_failure(
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     context.was_sent = failed.ended.is_some();
-    if let Some(ended) = failed.ended {
-        app.metrics.record_outcome(ended);
+    if let Some(outcome) = failed.ended {
+        app.metrics.record_outcome(outcome);
     }
     failed.response.map(|response| response.map(Body::from))
 }

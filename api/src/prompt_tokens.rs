@@ -15,12 +15,12 @@ const INLINE_LOOKUP_BYTES_MAX: usize = 1 << 20;
 ///
 /// # Errors
 /// Returns an error if the node is shutting down.
-pub(crate) async fn count(asked: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
+pub(crate) async fn count(outline: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
     if body.len() <= INLINE_LOOKUP_BYTES_MAX
-        && let Some(tokens) = asked.count_cached_prompt(body, tokenizer)
+        && let Some(tokens) = outline.count_cached_prompt(body, tokenizer)
     {
         return Ok(tokens);
     }
-    let asked = asked.clone();
-    analyze_off_reactor(body, move |body| asked.count_prompt(body, Meter::new(tokenizer))).await
+    let outline = outline.clone();
+    analyze_off_reactor(body, move |body| outline.count_prompt(body, Meter::new(tokenizer))).await
 }

@@ -47,87 +47,91 @@ impl QuotaRequester<'_> {
 /// Returns the final rejection if the request cannot be made to fit.
 pub(crate) async fn shrink_or_wait(
     app: &App,
-    asker: QuotaRequester<'_>,
-    fit: &mut CostEstimate,
-    refusal: Rejection,
+    requester: QuotaRequester<'_>,
+    estimate: &mut CostEstimate,
+    rejection: Rejection,
     until: Instant,
 ) -> Result<(), Rejection> {
-    let (Rejection::Tenant { scope, dimension, .. } | Rejection::Held { scope, dimension, .. }) = refusal else {
-        return Err(refusal);
+    let (Rejection::Tenant { scope, dimension, .. } | Rejection::Held { scope, dimension, .. }) = rejection else {
+        return Err(rejection);
     };
     let is_session = scope.kind == ScopeKind::Session;
     let mut pause = POLL_INTERVAL;
     let kind = match dimension {
         Dimension::Quota(kind) if kind.unit() != QuotaUnit::Requests => kind,
         // The session is at its concurrency limit, so wait for a request to complete.
-        _ if is_session => return wait(until, &mut pause).await.then_some(()).ok_or(refusal),
-        _ => return Err(refusal),
+        _ if is_session => return wait(until, &mut pause).await.then_some(()).ok_or(rejection),
+        _ => return Err(rejection),
     };
-    let Some(limits) = asker.limits(scope) else { return Err(refusal) };
-    let held = Rejection::Held { scope, dimension, retry_after: CONTENDED_RETRY_AFTER };
-    let least = if is_session { SESSION_OUTPUT_MIN } else { typical_output::INITIAL_OUTPUT_TOKENS };
+    let Some(limits) = requester.limits(scope) else { return Err(rejection) };
+    let reserved_rejection = Rejection::Held { scope, dimension, retry_after: CONTENDED_RETRY_AFTER };
+    let output_min = if is_session { SESSION_OUTPUT_MIN } else { typical_output::INITIAL_OUTPUT_TOKENS };
     let (mut before, mut has_waited): (Option<QuotaHeadroom>, bool) = (None, false);
     loop {
         // If the quota is unknown, this node's copy of the ledger is behind.
-        let room = app.admission.quota_headroom(limits, kind);
-        if let Some(room) = room.filter(|room| before != Some(*room)) {
-            before = Some(room);
-            if is_session && room.is_stopped {
-                return Err(session_ended(owning_session(app, asker, scope), "was stopped", ""));
+        let headroom = app.admission.quota_headroom(limits, kind);
+        if let Some(headroom) = headroom.filter(|headroom| before != Some(*headroom)) {
+            before = Some(headroom);
+            if is_session && headroom.is_stopped {
+                return Err(session_ended(owning_session(app, requester, scope), "was stopped", ""));
             }
-            let shortest = if asker.can_wait { fit.contended_output() } else { fit.cap_with_reasoning(least) };
+            let shortest =
+                if requester.can_wait { estimate.contended_output() } else { estimate.cap_with_reasoning(output_min) };
             // A request that can wait keeps the tool calls that the unspent budget allows.
-            let has_fewer_calls =
-                fit.fit_tool_calls(kind, if asker.can_wait { room.unused } else { room.free() }, shortest);
-            let needed = fit.quota_needed(kind, shortest);
-            if needed > room.unused {
-                // The leader found enough unspent quota, and this node's copy may be older than that decision, e.g. after a change
-                // of leader. Ask the leader again instead of returning a final rejection.
-                if matches!(refusal, Rejection::Held { .. }) {
-                    return wait(until, &mut pause).await.then_some(()).ok_or(held);
+            let has_fewer_calls = estimate.fit_tool_calls(
+                kind,
+                if requester.can_wait { headroom.unused } else { headroom.free() },
+                shortest,
+            );
+            let needed = estimate.quota_needed(kind, shortest);
+            if needed > headroom.unused {
+                // The leader found enough unspent quota, and this node's copy may be older than that decision, e.g.
+                // after a change of leader. Ask the leader again instead of returning a final rejection.
+                if matches!(rejection, Rejection::Held { .. }) {
+                    return wait(until, &mut pause).await.then_some(()).ok_or(reserved_rejection);
                 }
                 app.admission.record_exhausted(scope, kind);
                 return Err(match is_session {
-                    true => session_exhausted(owning_session(app, asker, scope), kind),
+                    true => session_exhausted(owning_session(app, requester, scope), kind),
                     false => app.admission.quota_rejection(
                         scope,
                         kind,
-                        room.renewed,
-                        Shortfall { left: room.unused, needed },
+                        headroom.renewed,
+                        Shortfall { left: headroom.unused, needed },
                     ),
                 });
             }
-            let free = room.free();
-            let enough = fit.contended_output();
-            let output = fit.affordable_output(kind, free);
-            if room.held == 0 || output >= enough {
+            let free = headroom.free();
+            let enough = estimate.contended_output();
+            let output = estimate.affordable_output(kind, free);
+            if headroom.held == 0 || output >= enough {
                 // Leave part of the quota for other waiting requests.
-                let is_lower = fit.cap_at(if room.held == 0 { output } else { enough });
+                let is_lower = estimate.cap_at(if headroom.held == 0 { output } else { enough });
                 if is_lower && is_session {
-                    fit.capped_by = Some(setting_name(kind));
+                    estimate.capped_by = Some(setting_name(kind));
                 }
                 // An unchanged request was already rejected, so wait before retrying. Either this copy of the ledger is
                 // behind or another request came first.
                 return if is_lower || has_fewer_calls || has_waited || wait(until, &mut pause).await {
                     Ok(())
                 } else {
-                    Err(held)
+                    Err(reserved_rejection)
                 };
             }
         }
         has_waited = wait(until, &mut pause).await;
         if !has_waited {
-            return Err(held);
+            return Err(reserved_rejection);
         }
     }
 }
 
 /// Returns the session's remaining budget in nano-USD and its remaining tokens, assuming that the admitted request uses
 /// its expected amount.
-pub(crate) fn session_remaining(remaining: [Option<u64>; 2], fit: &CostEstimate) -> [Option<u64>; 2] {
+pub(crate) fn session_remaining(remaining: [Option<u64>; 2], estimate: &CostEstimate) -> [Option<u64>; 2] {
     let kinds = [QuotaWindow::Total.budget(), QuotaWindow::Total.tokens()];
     std::array::from_fn(|place| {
-        let on_top = kinds[place].units(fit.spend).saturating_sub(kinds[place].units(fit.expected_spend()));
+        let on_top = kinds[place].units(estimate.spend).saturating_sub(kinds[place].units(estimate.expected_spend()));
         remaining[place].map(|left| left.saturating_add(on_top))
     })
 }
@@ -142,9 +146,9 @@ async fn wait(until: Instant, pause: &mut Duration) -> bool {
 }
 
 /// Returns the name and ID of the session that owns the limit, which may be a parent of the request's session.
-fn owning_session(app: &App, asker: QuotaRequester<'_>, scope: Scope) -> (Arc<str>, String) {
-    let own = || (asker.session.map_or_else(|| "shared".into(), |(name, _)| name.clone()), String::new());
-    app.admission.session_name_and_id(scope).unwrap_or_else(own)
+fn owning_session(app: &App, requester: QuotaRequester<'_>, scope: Scope) -> (Arc<str>, String) {
+    let own_session = || (requester.session.map_or_else(|| "shared".into(), |(name, _)| name.clone()), String::new());
+    app.admission.session_name_and_id(scope).unwrap_or_else(own_session)
 }
 
 fn session_exhausted(which: (Arc<str>, String), kind: QuotaKind) -> Rejection {
@@ -153,9 +157,9 @@ fn session_exhausted(which: (Arc<str>, String), kind: QuotaKind) -> Rejection {
 }
 
 /// Builds the rejection for an ended session, with its name and the ID needed to extend it.
-fn session_ended((name, id): (Arc<str>, String), why: &str, more: &str) -> Rejection {
-    let why = format!("{why}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
-    Rejection::SessionEnded { name, why }
+fn session_ended((name, id): (Arc<str>, String), reason: &str, more: &str) -> Rejection {
+    let reason = format!("{reason}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
+    Rejection::SessionEnded { name, why: reason }
 }
 
 /// Returns the name of the key setting that defines this session limit.

@@ -1,4 +1,5 @@
-//! Finds files that a request refers to by ID or URL. The provider reads them, so the request's size does not show their cost.
+//! Finds files that a request refers to by ID or URL. The provider reads them, so the request's size does not show
+//! their cost.
 
 use dialects::json::iter_elements;
 use dialects::request_outline::RequestOutline;
@@ -9,8 +10,8 @@ use serde_json::Value;
 const FILE_FIELDS: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
 
 /// Returns the name of the first field that refers to a file.
-pub(crate) fn find(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
-    if asked.member(body, "cachedContent").is_some_and(|raw| raw != "null") {
+pub(crate) fn find(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
+    if outline.member(body, "cachedContent").is_some_and(|raw| raw != "null") {
         return Some("cachedContent");
     }
     // Few requests have these words outside their text, and searching costs less than parsing.
@@ -23,7 +24,7 @@ pub(crate) fn find(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> 
     }
     // Only objects refer to files. Parsing them one by one builds no tree of the whole prompt or its token IDs.
     let in_message = |raw: &str| raw.starts_with('{').then(|| file_by_id(&serde_json::from_str(raw).ok()?)).flatten();
-    asked.prompts(body).find_map(|(_, raw)| in_message(raw).or_else(|| iter_elements(raw).find_map(in_message)))
+    outline.prompts(body).find_map(|(_, raw)| in_message(raw).or_else(|| iter_elements(raw).find_map(in_message)))
 }
 
 /// Finds a file that a message part refers to by ID or URL. Tool call arguments are not searched.

@@ -61,7 +61,7 @@ pub(crate) struct RelayOptions {
     pub(crate) lasts: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first: Vec<Bytes>,
-    /// The firewall rules for the response.
+    /// The guardrail rules for the response.
     pub(crate) screening: Option<Arc<ResponseRules>>,
     /// The endpoint type, unless it is chat or embeddings.
     pub(crate) kind: Option<&'static EndpointKind>,
@@ -94,12 +94,12 @@ pub(crate) async fn relay(
     if !reply.status().is_success() {
         return Box::pin(relay_error(client, call, reply, terms)).await.map(|response| response.map(Body::from));
     }
-    if let Some(on) = terms.on_line.take() {
-        return Ok(HeldCall::wrap_in_response(call, *on, &reply, *terms));
+    if let Some(socket_call) = terms.on_line.take() {
+        return Ok(HeldCall::wrap_in_response(call, *socket_call, &reply, *terms));
     }
-    let keeper = match terms.cache.take().map(|step| *step) {
+    let cache_writer = match terms.cache.take().map(|step| *step) {
         Some(CacheStep::Hit { stored, usage, .. }) => return Ok(cached::serve_hit(call, stored, *usage)),
-        Some(CacheStep::Miss(keeper)) => Some((keeper, terms.client, call.usage_cell())),
+        Some(CacheStep::Miss(cache_writer)) => Some((cache_writer, terms.client, call.usage_cell())),
         None => None,
     };
     let (head, body) = reply.into_parts();
@@ -108,19 +108,19 @@ pub(crate) async fn relay(
     let mut response = if is_stream {
         // Image and audio events contain no text to screen.
         terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != OutputKind::Text));
-        let outside = terms.screening.clone().filter(|rules| rules.outside.is_some());
+        let external = terms.screening.clone().filter(|rules| rules.outside.is_some());
         let wire = terms.client;
         let id = terms.id;
         let counts = call.findings().map(|findings| findings.counts());
         let content_type = if terms.meta.is_array { "application/json" } else { "text/event-stream; charset=utf-8" };
         let is_array = terms.meta.is_array;
         // External guardrails inspect events, so the array is built from their output.
-        terms.meta.is_array &= outside.is_none();
+        terms.meta.is_array &= external.is_none();
         let mut relay = stream::Relay::new(client, call, head.status, body, *terms);
-        let body = if let (Some(rules), Some(counts)) = (outside, counts) {
-            let late_end = DeferredCompletion::default();
-            relay.late_end = Some(late_end.clone());
-            Body::new(ExternalFilterStream::new(Body::new(relay), rules, (counts, late_end), (wire, is_array), id))
+        let body = if let (Some(rules), Some(counts)) = (external, counts) {
+            let completion = DeferredCompletion::default();
+            relay.late_end = Some(completion.clone());
+            Body::new(ExternalFilterStream::new(Body::new(relay), rules, (counts, completion), (wire, is_array), id))
         } else {
             Body::new(relay)
         };
@@ -145,8 +145,8 @@ pub(crate) async fn relay(
     if is_stream {
         response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
     }
-    Ok(match keeper {
-        Some((keeper, wire, used)) => keeper.tee_response(response, wire, used),
+    Ok(match cache_writer {
+        Some((cache_writer, wire, used)) => cache_writer.tee_response(response, wire, used),
         None => response,
     })
 }
@@ -196,8 +196,8 @@ async fn relay_buffered(
         embed::translate_response(terms.client, wire, &bytes, &terms.meta.model, &usage, terms.is_base64)
             .map(Bytes::from)
     } else {
-        let answer = WholeAnswer { usage: Some(usage.clone()), ..WholeAnswer::from_events(events) };
-        Ok(Bytes::from(dialects::write_response(terms.client, &answer, &terms.meta)))
+        let assembled = WholeAnswer { usage: Some(usage.clone()), ..WholeAnswer::from_events(events) };
+        Ok(Bytes::from(dialects::write_response(terms.client, &assembled, &terms.meta)))
     };
     let screening = terms.screening.filter(|_| !wire.is_embedding());
     let written = match (written, screening) {
@@ -222,9 +222,9 @@ async fn relay_buffered(
     Ok(response)
 }
 
-/// Applies the firewall to a response.
-async fn screen_response(rules: &ResponseRules, answer: Bytes, call: &mut Call) -> Result<Bytes, Error> {
-    let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
+/// Applies guardrails to a response.
+async fn screen_response(rules: &ResponseRules, body: Bytes, call: &mut Call) -> Result<Bytes, Error> {
+    let Ok(text) = from_utf8(&body) else { return Ok(body) };
     let mut findings = Findings::default();
     let outcome = rules.screen(text, &mut findings).await;
     if let Some(of_call) = call.findings() {
@@ -233,7 +233,7 @@ async fn screen_response(rules: &ResponseRules, answer: Bytes, call: &mut Call) 
             of_call.record_block(blocked);
         }
     }
-    Ok(outcome?.map_or_else(|| answer.clone(), Bytes::from))
+    Ok(outcome?.map_or_else(|| body.clone(), Bytes::from))
 }
 
 /// Parses a non-streaming response for its usage, and returns its events for translation.
@@ -362,6 +362,6 @@ pub(crate) async fn collect(
     }
 }
 
-/// The time for which the rest of an upstream stream is read after its end marker, so that the connection can be reused. Distance does not
-/// matter, because the remaining bytes travel directly behind the marker.
+/// The time for which the rest of an upstream stream is read after its end marker, so that the connection can be
+/// reused. Network latency does not matter, because the remaining bytes travel directly behind the marker.
 const LINGER: Duration = Duration::from_secs(1);

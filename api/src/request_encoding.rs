@@ -78,30 +78,30 @@ struct EncodingParams {
 
 impl EncodingParams {
     fn for_target(source: EncodingInput<'_>, target: &Target) -> Result<Self, Error> {
-        let asked = source.asked;
+        let outline = source.asked;
         let model = target.upstream_model(&source.fit.found.model);
         let lacks =
-            |kind: &endpoints::EndpointKind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
-        let path_of_kind =
-            asked.kind.map(|kind| target.endpoint_path(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
-        let wire = asked.kind.map(|kind| kind.wire).or_else(|| target.wire(asked.wire)).ok_or_else(|| {
+            |kind: &endpoints::EndpointKind| Error::NoSuchKind { model: outline.head.model.clone(), kind: kind.name };
+        let endpoint_path =
+            outline.kind.map(|kind| target.endpoint_path(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
+        let wire = outline.kind.map(|kind| kind.wire).or_else(|| target.wire(outline.wire)).ok_or_else(|| {
             Error::invalid(
                 "model",
                 format!(
                     "The provider of model \"{}\" does not support embeddings. Use an embedding model.",
-                    asked.head.model
+                    outline.head.model
                 ),
             )
         })?;
-        let (wire, profile) = target.profile(asked.wire, wire, &model);
+        let (wire, profile) = target.profile(outline.wire, wire, &model);
         Ok(Self {
             wire,
-            path_of_kind,
+            path_of_kind: endpoint_path,
             profile,
             model,
             output_max: source.fit.cap,
             // Provider-run tools are not translated to other APIs.
-            tool_cap: source.fit.tool_cap.filter(|_| wire == asked.wire),
+            tool_cap: source.fit.tool_cap.filter(|_| wire == outline.wire),
             output_field: target.output_field,
             has_foreign_seals: source.attempts.has_foreign_signatures(target),
             cloud: target.cloud.as_ref().map(|cloud| Box::new((cloud.api, cloud.claude_headers(source.headers)))),
@@ -112,7 +112,7 @@ impl EncodingParams {
     /// otherwise.
     async fn encode(&self, source: EncodingInput<'_>) -> Result<EncodedRequest, Error> {
         let form = self.clone();
-        let asked = source.asked.clone();
+        let outline = source.asked.clone();
         let body = source.body.clone();
         let pool = source.fit.found.pool.clone();
         let parsing = source.parsing.clone();
@@ -121,11 +121,11 @@ impl EncodingParams {
                 wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, ..
             } = form;
             let changes = RequestChanges { model, output_max, output_field, profile, caching: pool.caching_policy() };
-            if let Some(kind) = asked.kind {
-                return Ok(endpoints::build_upstream_body(kind, &asked, &body, changes));
+            if let Some(kind) = outline.kind {
+                return Ok(endpoints::build_upstream_body(kind, &outline, &body, changes));
             }
-            let write = || dialects::build_upstream_body(&asked, &body, wire, changes);
-            let mut written = if wire == asked.wire { write() } else { parsing.during_translation(&body, write) }?;
+            let write = || dialects::build_upstream_body(&outline, &body, wire, changes);
+            let mut written = if wire == outline.wire { write() } else { parsing.during_translation(&body, write) }?;
             if let Some((capped, field)) = form.tool_cap.and_then(|cap| cap.apply(wire, &written.body.to_bytes())) {
                 written.body = dialects::share_memory(&body, capped.into());
                 written.changed.push(field);
@@ -133,8 +133,8 @@ impl EncodingParams {
             if has_foreign_seals && let Some(without) = dialects::strip_signatures(wire, &written.body.to_bytes()) {
                 written.body = dialects::share_memory(&body, without.into());
             }
-            if let Some((cloud, said)) = cloud.as_deref()
-                && let Some(fitted) = cloud.adapt_request(wire, model, &written.body.to_bytes(), said)?
+            if let Some((cloud, claude_headers)) = cloud.as_deref()
+                && let Some(fitted) = cloud.adapt_request(wire, model, &written.body.to_bytes(), claude_headers)?
             {
                 written.body = dialects::share_memory(&body, fitted.into());
             }

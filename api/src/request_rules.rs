@@ -24,11 +24,11 @@ use std::sync::Arc;
 /// Returns the error of the first rule that rejects the request.
 pub(crate) async fn check(
     app: &App,
-    asked: &Arc<RequestOutline>,
+    outline: &Arc<RequestOutline>,
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
     tags::validate(context)?;
-    tool_loops::check_request(app, asked, body, context).await?;
+    tool_loops::check_request(app, outline, body, context).await?;
     Ok(())
 }

@@ -67,8 +67,9 @@ fn record_span(trace: &RequestTrace, context: &RequestContext, response: &Respon
     attributes.extend(
         context.caller.as_ref().map(|caller| ("tokligence.key", AttributeValue::Text(caller.key_name.clone()))),
     );
-    let id_at_provider = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
-    attributes.extend(id_at_provider.map(|id| ("tokligence.provider_request_id", AttributeValue::Text(id.into()))));
+    let provider_request_id = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
+    attributes
+        .extend(provider_request_id.map(|id| ("tokligence.provider_request_id", AttributeValue::Text(id.into()))));
     trace.annotate(("request", context.pool.clone()), attributes, status >= 500);
 }
 
@@ -98,16 +99,16 @@ const fn header_name(name: &'static str) -> HeaderName {
 }
 
 /// Formats a number as a header value.
-fn number_value(said: u64) -> HeaderValue {
-    HeaderValue::from_str(itoa::Buffer::new().format(said)).expect("digits are plain ASCII")
+fn number_value(value: u64) -> HeaderValue {
+    HeaderValue::from_str(itoa::Buffer::new().format(value)).expect("digits are plain ASCII")
 }
 
 /// Formats a short ASCII value, such as an ID or a time, as a header value. It uses a stack buffer because a response
 /// has many headers.
-fn display_value(said: impl Display) -> HeaderValue {
+fn display_value(value: impl Display) -> HeaderValue {
     let mut text = [0; 64];
     let mut rest = &mut text[..];
-    write!(rest, "{said}").expect("what a header says is short");
+    write!(rest, "{value}").expect("what a header says is short");
     let length = 64 - rest.len();
     HeaderValue::from_bytes(&text[..length]).expect("what a header says is plain ASCII")
 }
@@ -149,10 +150,10 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     if let Some(id) = &context.id_at_provider {
         headers.insert(const { header_name("x-tokligence-provider-request-id") }, id.clone());
     }
-    let left_out = context.without_counterpart.iter().map(String::as_str);
-    let left_out: Vec<&str> = left_out.chain(context.left_out.iter().map(AsRef::as_ref)).collect();
-    if !left_out.is_empty()
-        && let Ok(names) = HeaderValue::try_from(left_out.join(", "))
+    let dropped = context.without_counterpart.iter().map(String::as_str);
+    let dropped: Vec<&str> = dropped.chain(context.left_out.iter().map(AsRef::as_ref)).collect();
+    if !dropped.is_empty()
+        && let Ok(names) = HeaderValue::try_from(dropped.join(", "))
     {
         headers.insert(const { header_name("x-tokligence-left-out") }, names);
     }
@@ -170,7 +171,7 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     if let Some(nano_usd) = context.deal.as_ref().and_then(Deal::commission) {
         headers.insert(const { header_name("x-tokligence-commission") }, display_value(Dollars(nano_usd)));
     }
-    let mut put = |name, said: Option<u64>| said.map(|said| headers.insert(name, number_value(said)));
+    let mut put = |name, value: Option<u64>| value.map(|value| headers.insert(name, number_value(value)));
     let wait = if context.was_queued { wait_ms(context.wait) } else { 0 };
     put(const { header_name("x-tokligence-queue-wait-ms") }, Some(wait));
     put(const { header_name("x-tokligence-queue-position") }, context.queue_position.map(u64::from));
@@ -201,14 +202,14 @@ fn add_rate_headers(headers: &mut HeaderMap, app: &App, context: &RequestContext
     let (Some(pool), Some(caller)) = (&context.pool, &context.caller) else { return };
     let rates = app.board.rates(pool, &caller.tenants);
     let names = &RATE_HEADERS[context.family as usize];
-    let is_moment = context.family.vendor().resets_at_moments;
+    let is_timestamp = context.family.vendor().resets_at_moments;
     for (rate, [limit, remaining, reset]) in [rates.requests, rates.tokens].into_iter().zip(names) {
         let Some(rate) = rate else { continue };
         headers.insert(limit, number_value(rate.limit));
         headers.insert(remaining, number_value(rate.remaining));
         headers.insert(
             reset,
-            if is_moment {
+            if is_timestamp {
                 display_value(timestamp_after(rate.reset))
             } else {
                 display_value(OpenAiDuration(rate.reset))

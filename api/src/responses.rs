@@ -57,8 +57,8 @@ struct ConversationWriter {
 /// conversation.
 ///
 /// # Errors
-/// Returns [`Error::UnknownPrevious`] if the previous response is not stored, [`Error::ResponsesUnavailable`] if the
-/// store cannot be read, and [`Error::Invalid`] if the conversation is too long.
+/// Returns [`Error::UnknownPreviousResponse`] if the previous response is not stored, [`Error::ResponsesUnavailable`]
+/// if the store cannot be read, and [`Error::Invalid`] if the conversation is too long.
 pub(crate) async fn load_conversation(
     app: &App,
     wire: Wire,
@@ -80,15 +80,15 @@ async fn resolve_conversation(
     body: Bytes,
     parsing: &mut ParsingMemory,
 ) -> Result<(Bytes, Option<Arc<StoredConversation>>), Error> {
-    let wishes = off_reactor(&body, responses::parse_state_options).await??;
+    let options = off_reactor(&body, responses::parse_state_options).await??;
     let config = &app.responses_config;
     // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
-    let is_kept = wishes.store && config.store && has_room && !app.identity.database_is_down();
+    let should_store = options.store && config.store && has_room && !app.identity.database_is_down();
     let store = OwnResponses::new(&app.responses, caller);
-    let (whole, before) = match &wishes.previous {
+    let (whole, before) = match &options.previous {
         None => (body.clone(), Vec::new()),
-        Some(id) => prepend_history(app, &store, id, &body, is_kept).await?,
+        Some(id) => prepend_history(app, &store, id, &body, should_store).await?,
     };
     let whole = resolve_item_references(app, &store, whole).await?;
     if whole.as_ptr() != body.as_ptr() {
@@ -96,7 +96,7 @@ async fn resolve_conversation(
         *parsing = ParsingMemory::default();
         *parsing = reserve_for_parsing(&app.bodies.memory, caller.key_id, Input::Conversation, &whole).await?;
     }
-    let writer = is_kept.then(|| ConversationWriter {
+    let writer = should_store.then(|| ConversationWriter {
         store,
         body,
         seed: context.arrival.id.to_string().trim_start_matches("req_").to_owned(),
@@ -104,7 +104,7 @@ async fn resolve_conversation(
         bytes_max: config.max_bytes,
         total_max: config.max_total_mb.saturating_mul(1 << 20),
     });
-    Ok((whole, Some(Arc::new(StoredConversation { previous: wishes.previous, writer }))))
+    Ok((whole, Some(Arc::new(StoredConversation { previous: options.previous, writer }))))
 }
 
 /// Returns the request with all earlier turns prepended, and the IDs of the earlier responses.
@@ -113,20 +113,20 @@ async fn prepend_history(
     store: &OwnResponses,
     id: &str,
     body: &Bytes,
-    is_kept: bool,
+    should_store: bool,
 ) -> Result<(Bytes, Vec<String>), Error> {
     let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;
     if earlier.is_empty() {
         return Err(Error::UnknownPrevious { id: id.to_owned() });
     }
     let too_long = |message: String| Error::invalid("previous_response_id", message);
-    if is_kept && earlier.len() >= DEPTH_MAX {
+    if should_store && earlier.len() >= DEPTH_MAX {
         return Err(too_long(format!(
             "This conversation has reached the limit of {DEPTH_MAX} stored responses. Start a new conversation with \
              a summary as its `input`, or set `store: false` to get one more response."
         )));
     }
-    let ids = earlier.iter().map(|kept| kept.id.clone()).collect();
+    let ids = earlier.iter().map(|stored| stored.id.clone()).collect();
     let written = off_reactor(body, move |body| {
         let before: Vec<String> = earlier.iter().flat_map(StoredResponse::items).collect();
         items::prepend_history(body, &before)
@@ -150,8 +150,8 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
         return Ok(body);
     }
     let bytes_max = app.bodies.bytes_max;
-    let wanted: BTreeSet<String> = off_reactor(&body, items::references).await?.into_iter().collect();
-    let responses: BTreeSet<String> = wanted.iter().filter_map(|id| items::response_id(id)).collect();
+    let referenced: BTreeSet<String> = off_reactor(&body, items::references).await?.into_iter().collect();
+    let responses: BTreeSet<String> = referenced.iter().filter_map(|id| items::response_id(id)).collect();
     if responses.len() > DEPTH_MAX {
         let message = format!(
             "`input` references items from more than {DEPTH_MAX} stored responses. Remove some item references."
@@ -161,9 +161,9 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
     let mut known = BTreeMap::new();
     let mut known_bytes = 0;
     for response in responses {
-        let kept = store.get(&response).await.map_err(|cause| unavailable(&cause))?;
-        for item in kept.iter().flat_map(StoredResponse::items).filter(|item| !item.contains("item_reference")) {
-            let Some(id) = items::id(&item).filter(|id| wanted.contains(id)) else { continue };
+        let stored = store.get(&response).await.map_err(|cause| unavailable(&cause))?;
+        for item in stored.iter().flat_map(StoredResponse::items).filter(|item| !item.contains("item_reference")) {
+            let Some(id) = items::id(&item).filter(|id| referenced.contains(id)) else { continue };
             known_bytes += item.len();
             known.insert(id, item);
         }
@@ -186,12 +186,12 @@ fn unavailable(cause: &sqlx::Error) -> Error {
 impl StoredConversation {
     /// Stores a response and returns `last`, the final bytes for the client, which contain the response. If storing
     /// fails, the returned bytes have `store` set to false.
-    pub(crate) async fn store_response(self: Arc<Self>, answer: Bytes, last: Bytes) -> Bytes {
-        let is_kept = match &self.writer {
-            Some(writer) => writer.save(self.previous.as_deref(), &answer).await,
+    pub(crate) async fn store_response(self: Arc<Self>, response: Bytes, last: Bytes) -> Bytes {
+        let should_store = match &self.writer {
+            Some(writer) => writer.save(self.previous.as_deref(), &response).await,
             None => false,
         };
-        if is_kept { last } else { store_flag::clear_store_flag(&answer, last) }
+        if should_store { last } else { store_flag::clear_store_flag(&response, last) }
     }
 
     /// Returns the request fields that the response repeats.
@@ -215,19 +215,19 @@ impl ConversationWriter {
 
     /// Stores a response and returns whether that succeeded. Storage failures are logged.
     async fn save(&self, previous: Option<&str>, response: &[u8]) -> bool {
-        let Some(mut kept) = self.to_stored(previous, response) else { return false };
-        if kept.input.len() + kept.response.len() > self.bytes_max {
-            tracing::warn!(id = %kept.id, "did not store a response because it is larger than responses.max_bytes");
+        let Some(mut stored) = self.to_stored(previous, response) else { return false };
+        if stored.input.len() + stored.response.len() > self.bytes_max {
+            tracing::warn!(id = %stored.id, "did not store a response because it is larger than responses.max_bytes");
             return false;
         }
-        match self.store.save(&mut kept, &self.before, self.total_max).await {
+        match self.store.save(&mut stored, &self.before, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
-                tracing::warn!(id = %kept.id, "did not store a response because responses.max_total_mb has been reached");
+                tracing::warn!(id = %stored.id, "did not store a response because responses.max_total_mb has been reached");
                 false
             }
             Err(cause) => {
-                tracing::warn!(id = %kept.id, %cause, "failed to store a response");
+                tracing::warn!(id = %stored.id, %cause, "failed to store a response");
                 false
             }
         }
@@ -248,7 +248,7 @@ pub(crate) enum ResponseQuery {
 /// Returns [`Error::UnknownResponse`] if the caller has no such response.
 pub(crate) async fn handle_stored(
     app: &App,
-    asked: ResponseQuery,
+    query: ResponseQuery,
     id: &str,
     headers: &HeaderMap,
     uri: &Uri,
@@ -259,10 +259,10 @@ pub(crate) async fn handle_stored(
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownResponse { id: id.to_owned() };
     let store = OwnResponses::without_body(&app.responses, &caller);
-    match asked {
+    match query {
         ResponseQuery::Removal => {
-            let is_gone = store.remove(id).await.map_err(|cause| unavailable(&cause))?;
-            if !is_gone {
+            let is_deleted = store.remove(id).await.map_err(|cause| unavailable(&cause))?;
+            if !is_deleted {
                 return Err(unknown());
             }
             Ok(json_response(StatusCode::OK, &json!({"id": id, "object": "response", "deleted": true})))
@@ -271,8 +271,8 @@ pub(crate) async fn handle_stored(
             Err(Error::invalid("stream", "Stored responses cannot be streamed. Remove the `stream` parameter."))
         }
         ResponseQuery::Response => {
-            let kept = store.get(id).await.map_err(|cause| unavailable(&cause))?;
-            Ok(json_text(kept.ok_or_else(unknown)?.response))
+            let stored = store.get(id).await.map_err(|cause| unavailable(&cause))?;
+            Ok(json_text(stored.ok_or_else(unknown)?.response))
         }
         ResponseQuery::Items => {
             let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;

@@ -140,7 +140,8 @@ pub(crate) fn dispatch(
     })
 }
 
-/// Tells the client of a stopping node to close its connection. If the node closed it while idle, the next request could cross the close.
+/// Tells the client of a stopping node to close its connection. If the node closed it while idle, the next request
+/// could cross the close.
 pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Response<Body>) {
     if version == Version::HTTP_11 && app.is_draining() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -182,12 +183,12 @@ async fn input_items(State(app): AppState, id: Path<String>, request: Request) -
 
 async fn handle_stored_response(
     app: &App,
-    asked: responses::ResponseQuery,
+    query: responses::ResponseQuery,
     Path(id): Path<String>,
     request: Request,
 ) -> Response<Body> {
     let mut context = new_context(app, &request, Family::Openai);
-    let outcome = responses::handle_stored(app, asked, &id, request.headers(), request.uri(), &mut context).await;
+    let outcome = responses::handle_stored(app, query, &id, request.headers(), request.uri(), &mut context).await;
     response_headers::finish(app, &context, outcome)
 }
 

@@ -59,10 +59,10 @@ pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Bo
 /// Streams whether any replica is needed, immediately and after every change, until the node stops or loses its
 /// majority.
 fn stream_is_active(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
-    stream::unfold((app, pool, None), async |(app, pool, said)| {
+    stream::unfold((app, pool, None), async |(app, pool, last_sent)| {
         while !app.is_draining() && app.board.is_confirmed() {
             let is_active = app.replicas.desired_count(&pool) > 0;
-            if said != Some(is_active) {
+            if last_sent != Some(is_active) {
                 return Some((scaler::encode_is_active(is_active), (app, pool, Some(is_active))));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

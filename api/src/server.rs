@@ -43,12 +43,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-/// The time for which open connections can still start a request after the listener has closed. Distance is covered by `drain_notice_ms`,
-/// during which every response already tells its client to close the connection.
+/// The time for which open connections can still start a request after the listener has closed. Network latency is
+/// covered by `drain_notice_ms`, during which every response already tells its client to close the connection.
 const LAST_REQUEST_GRACE: Duration = Duration::from_millis(50);
 
-/// The maximum time that a stopping node waits for the first request of a connection that it has accepted. The request travels directly behind
-/// the TCP handshake, so this allows for a busy client, not for distance.
+/// The maximum time that a stopping node waits for the first request of a connection that it has accepted. The request
+/// travels directly behind the TCP handshake, so this allows for a busy client, not for network latency.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 
 /// The interval at which idle connections are evicted while a new client waits for a slot.
@@ -102,7 +102,7 @@ pub fn serve<'a>(
         let connections = Arc::new(Connections::default());
         let tasks = TaskTracker::new();
         let stopping = CancellationToken::new();
-        let listening = Arc::new(ListenerState {
+        let state = Arc::new(ListenerState {
             app: app.clone(),
             router,
             http1: http1(config),
@@ -131,7 +131,7 @@ pub fn serve<'a>(
                 tracing::debug!(%cause, "failed to set TCP_NODELAY");
             }
             let client = client.ip().to_canonical();
-            tasks.spawn(handle_connection(listening.clone(), stream, (client, connections.register(slot, &stopping))));
+            tasks.spawn(handle_connection(state.clone(), stream, (client, connections.register(slot, &stopping))));
         };
         loop {
             let (stream, client, slot) = tokio::select! {
@@ -196,10 +196,10 @@ fn accept_now(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)
 type Client = (IpAddr, Slot);
 
 /// Detects a connection's HTTP version and serves the connection on the runtime for that version.
-async fn handle_connection(listening: Arc<ListenerState>, stream: TcpStream, client: Client) {
-    let mut socket = Socket::new(stream, listening.patience, listening.refusal.clone());
+async fn handle_connection(state: Arc<ListenerState>, stream: TcpStream, client: Client) {
+    let mut socket = Socket::new(stream, state.patience, state.refusal.clone());
     let stopped = async {
-        listening.stopping.cancelled().await;
+        state.stopping.cancelled().await;
         Box::pin(tokio::time::sleep(FIRST_REQUEST_GRACE)).await;
     };
     let version = tokio::select! {
@@ -207,30 +207,30 @@ async fn handle_connection(listening: Arc<ListenerState>, stream: TcpStream, cli
         version = socket.detect_version() => version,
         () = stopped => return,
     };
-    let place = version.as_ref().is_ok_and(|version| *version == Version::One).then(|| listening.cores.assign());
+    let place = version.as_ref().is_ok_and(|version| *version == Version::One).then(|| state.cores.assign());
     let Some(place) = place.flatten() else {
-        return serve_to_end(listening, version.map(|version| (version, socket)), client).await;
+        return serve_to_end(state, version.map(|version| (version, socket)), client).await;
     };
     let socket = socket.move_to(place.runtime()).map(|socket| (Version::One, socket));
-    let tasks = listening.tasks.clone();
+    let tasks = state.tasks.clone();
     let runtime = place.runtime().clone();
     let serving = async move {
-        serve_to_end(listening, socket, client).await;
+        serve_to_end(state, socket, client).await;
         drop(place);
     };
     tasks.spawn_on(serving, &runtime);
 }
 
 /// Serves one connection and logs any error that ends it.
-async fn serve_to_end(listening: Arc<ListenerState>, socket: io::Result<(Version, Socket)>, (client, slot): Client) {
+async fn serve_to_end(state: Arc<ListenerState>, socket: io::Result<(Version, Socket)>, (client, slot): Client) {
     let outcome = match socket {
-        Ok((version, socket)) => serve_requests(&listening, version, socket, client, &slot.activity).await,
+        Ok((version, socket)) => serve_requests(&state, version, socket, client, &slot.activity).await,
         Err(cause) => Err(cause.into()),
     };
     let Err(cause) = outcome else { return };
     match cause.downcast_ref::<hyper::Error>() {
         Some(error) if is_protocol_error(error) => {
-            listening.rejected_clients.log(client, "a client sent invalid HTTP", error);
+            state.rejected_clients.log(client, "a client sent invalid HTTP", error);
         }
         _ => tracing::debug!(cause, "connection closed"),
     }
@@ -239,7 +239,7 @@ async fn serve_to_end(listening: Arc<ListenerState>, socket: io::Result<(Version
 /// Serves the requests of a connection. Each HTTP version is boxed separately, because a task with room for both would
 /// be three times as large while a request waits.
 async fn serve_requests(
-    listening: &Arc<ListenerState>,
+    state: &Arc<ListenerState>,
     version: Version,
     mut socket: Socket,
     client: IpAddr,
@@ -251,8 +251,8 @@ async fn serve_requests(
     }
     let socket = TokioIo::new(socket);
     let streams = (version == Version::Two).then(|| activity.clone());
-    let shared = listening.clone();
-    let handover = Handover::new(listening.stopping.clone());
+    let shared = state.clone();
+    let handover = Handover::new(state.stopping.clone());
     let offered = handover.clone();
     let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
         if sockets::is_upgrade(request.headers()) {
@@ -267,25 +267,25 @@ async fn serve_requests(
             Version::Two => request.map(Body::new),
         };
         let arrival = Arrival { id: shared.app.ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
-        let answer = match shedding::try_start(&shared.app, &request) {
+        let response = match shedding::try_start(&shared.app, &request) {
             Ok(()) => Either::Left(respond(&shared, arrival, request)),
             Err(stage) => Either::Right(respond_or_shed(shared.clone(), arrival, request, stage)),
         };
-        answer.map(|mut answer| {
+        response.map(|mut response| {
             if let Some(origin) = origin {
-                cors::allow(origin, answer.headers_mut());
+                cors::allow(origin, response.headers_mut());
             }
-            Ok::<_, Infallible>(answer.map(|body| ResponseBody { body, _stream: stream }))
+            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _stream: stream }))
         })
     });
     let closing = Box::pin(activity.closing.cancelled());
     match version {
         Version::One => {
-            let timer = RequestTimer { activity: activity.clone(), header_timeout: listening.patience.first_bytes };
+            let timer = RequestTimer { activity: activity.clone(), header_timeout: state.patience.first_bytes };
             let mut connection =
-                Box::pin(listening.http1.clone().timer(timer).serve_connection(socket, service).with_upgrades());
+                Box::pin(state.http1.clone().timer(timer).serve_connection(socket, service).with_upgrades());
             match futures_util::future::select(&mut connection, closing).await {
-                Either::Left((ended, _)) => ended?,
+                Either::Left((result, _)) => result?,
                 Either::Right(_) => {
                     connection.as_mut().graceful_shutdown();
                     connection.as_mut().await?;
@@ -295,15 +295,15 @@ async fn serve_requests(
             handover.serve().await;
         }
         Version::Two => {
-            let mut connection = Box::pin(listening.http2.serve_connection(socket, service));
-            if let Either::Left((ended, _)) = futures_util::future::select(&mut connection, closing).await {
-                return Ok(ended?);
+            let mut connection = Box::pin(state.http2.serve_connection(socket, service));
+            if let Either::Left((result, _)) = futures_util::future::select(&mut connection, closing).await {
+                return Ok(result?);
             }
             connection.as_mut().graceful_shutdown();
-            let is_evicted = !listening.stopping.is_cancelled();
+            let is_evicted = !state.stopping.is_cancelled();
             loop {
                 match tokio::time::timeout(GOAWAY_TIMEOUT, &mut connection).await {
-                    Ok(ended) => break ended?,
+                    Ok(result) => break result?,
                     // A client that ignores GOAWAY must not keep its slot.
                     Err(_) if is_evicted && activity.idle_for().is_some_and(|idle| idle >= GOAWAY_TIMEOUT) => break,
                     Err(_) => {}
@@ -316,15 +316,15 @@ async fn serve_requests(
 
 /// Serves a request that has passed the overload protection.
 fn respond(
-    listening: &ListenerState,
+    state: &ListenerState,
     arrival: Arrival,
     request: Request<Body>,
 ) -> impl Future<Output = Response<Body>> + Send + use<> {
-    let is_elsewhere = cores::current_core() > 0 && !routes::is_model_call(request.method(), request.uri().path());
-    let response = routes::dispatch(listening.app.clone(), listening.router.clone(), arrival, request);
-    if is_elsewhere {
+    let uses_main_runtime = cores::current_core() > 0 && !routes::is_model_call(request.method(), request.uri().path());
+    let response = routes::dispatch(state.app.clone(), state.router.clone(), arrival, request);
+    if uses_main_runtime {
         // Rendering the metrics of thousands of models would block every client on this core.
-        let response = AbortOnDropHandle::new(listening.runtime.spawn(response));
+        let response = AbortOnDropHandle::new(state.runtime.spawn(response));
         Either::Left(response.map(|response| response.unwrap_or_else(|_| unavailable())))
     } else {
         Either::Right(response)
@@ -333,7 +333,7 @@ fn respond(
 
 /// Serves a request when the node has CPU for it, or sheds it.
 fn respond_or_shed(
-    listening: Arc<ListenerState>,
+    state: Arc<ListenerState>,
     arrival: Arrival,
     request: Request<Body>,
     stage: Stage,
@@ -341,8 +341,8 @@ fn respond_or_shed(
     let request = Box::new(request);
     Box::pin(async move {
         // The inner box is freed before the request continues to wait for a limit or a provider.
-        let response = match Box::pin(shedding::wait(&listening.app, arrival, *request, stage)).await {
-            Ok(request) => respond(&listening, arrival, request),
+        let response = match Box::pin(shedding::wait(&state.app, arrival, *request, stage)).await {
+            Ok(request) => respond(&state, arrival, request),
             Err(response) => return *response,
         };
         response.await

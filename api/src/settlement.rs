@@ -1,7 +1,8 @@
 //! Tracks one upstream call from its intent to its settlement.
 //!
 //! A call owns the reservation and the journal record, and ends both together exactly once, whatever happens to the
-//! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream (rule g of the ledger).
+//! request. Its [`SendGate`] decides at the last moment whether the request may be sent upstream (rule g of the
+//! ledger).
 
 mod charge;
 
@@ -52,7 +53,7 @@ pub(crate) enum InterruptSource {
     /// The gateway, because of an upstream problem. The upstream may take a moment to notice, so the reservation is
     /// kept for that time.
     Us,
-    /// The gateway, because the client disconnected. The reservation is kept as for `Us`.
+    /// The gateway, because the client disconnected. The reservation is kept as for `Gateway`.
     Client,
 }
 
@@ -97,7 +98,7 @@ pub(crate) struct CallTerms {
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// Whether items without a price cost the conservative rates.
     pub(crate) is_conservative: bool,
-    /// The endpoint type, unless it is chat or embeddings. `measure` is set if the call's size is known from its
+    /// The endpoint type, unless it is chat or embeddings. `usage_estimate` is set if the call's size is known from its
     /// request.
     pub(crate) kind: Option<&'static EndpointKind>,
     pub(crate) measure: Option<Box<UsageEstimate>>,
@@ -117,7 +118,7 @@ pub(crate) struct CallTerms {
     pub(crate) learns: Option<UsageLearner>,
     /// The permit to test a target that has become unresponsive.
     pub(crate) trial: Option<Arc<TrialPermit>>,
-    /// The firewall's matches, or `None` if the firewall does not screen the call.
+    /// The guardrail matches, or `None` if guardrails do not screen the call.
     pub(crate) findings: Option<Box<CallFindings>>,
     /// The call's span in the request's trace.
     pub(crate) trace: Option<CallTrace>,
@@ -221,8 +222,8 @@ impl Call {
     }
 
     /// Records that the upstream responded, along with the provider's request ID, if any.
-    pub(crate) fn mark_responded(&mut self, id_at_provider: Option<&str>) {
-        self.id_at_provider = id_at_provider.map(Arc::from);
+    pub(crate) fn mark_responded(&mut self, provider_request_id: Option<&str>) {
+        self.id_at_provider = provider_request_id.map(Arc::from);
         self.terms.trace.iter_mut().for_each(CallTrace::mark_responded);
     }
 
@@ -231,7 +232,7 @@ impl Call {
         self.is_last = false;
     }
 
-    /// Returns the firewall's matches, or `None` if the firewall does not screen the call.
+    /// Returns the guardrail matches, or `None` if guardrails do not screen the call.
     pub(crate) fn findings(&mut self) -> Option<&mut CallFindings> {
         self.terms.findings.as_deref_mut()
     }
@@ -245,10 +246,10 @@ impl Call {
     }
 
     /// Returns the usage of a call to an endpoint type, given what its response reported.
-    pub(crate) fn endpoint_usage(&self, told: &ReportedUsage) -> Usage {
+    pub(crate) fn endpoint_usage(&self, reported: &ReportedUsage) -> Usage {
         let price = &self.terms.price;
         let used = |measure: &UsageEstimate| {
-            measure.final_usage(told, price.has_token_price(), price.has_unit_price(measure.kind.unit))
+            measure.final_usage(reported, price.has_token_price(), price.has_unit_price(measure.kind.unit))
         };
         self.terms.measure.as_deref().map(used).unwrap_or_default()
     }
@@ -284,16 +285,16 @@ impl Call {
     /// not last for the whole stream.
     pub(crate) fn mark_first_token(&mut self) {
         self.record_response_start(true);
-        let mut hold = self.gate.lock();
-        if let Some(probe) = hold.probe.take() {
-            hold.circuits.record(&hold.target.name, CallEnd::Ok, Some(probe));
+        let mut gate_state = self.gate.lock();
+        if let Some(probe) = gate_state.probe.take() {
+            gate_state.circuits.record(&gate_state.target.name, CallEnd::Ok, Some(probe));
         }
     }
 
-    fn record_response_start(&mut self, is_models: bool) {
+    fn record_response_start(&mut self, is_model_output: bool) {
         self.terms.trial = None;
         if let Some(pending) = self.pending.take() {
-            pending.record_response(is_models, Instant::now());
+            pending.record_response(is_model_output, Instant::now());
         }
     }
 
@@ -329,25 +330,26 @@ impl Call {
             self.record_response_start((200..300).contains(&http_status));
         }
         self.pending = None;
-        let was_taken_back = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
+        let was_preempted = self.terms.deal.as_ref().is_some_and(Deal::was_preempted);
         // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
         let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
         let is_unpaid = self.is_free || matches!(ending, CallEnding::Unknown { .. }) && is_bought();
-        let ending = if was_taken_back || is_unpaid { CallEnding::Unread } else { ending };
+        let ending = if was_preempted || is_unpaid { CallEnding::Unread } else { ending };
         let (admitted, passed, target) = {
-            let mut hold = self.gate.lock();
-            let probe = hold.probe.take();
-            if let Some(end) = call_end(hold.passed, &ending, &hold.target).filter(|_| !self.terms.uses_batch_service())
+            let mut gate_state = self.gate.lock();
+            let probe = gate_state.probe.take();
+            if let Some(end) =
+                call_end(gate_state.passed, &ending, &gate_state.target).filter(|_| !self.terms.uses_batch_service())
             {
                 if end == CallEnd::Ok {
-                    hold.target.forbidden.clear();
+                    gate_state.target.forbidden.clear();
                 }
-                hold.target.calls.count(end);
-                if probe.is_some() || !(hold.is_duplicate_failure && end == CallEnd::Failed) {
-                    hold.circuits.record(&hold.target.name, end, probe);
+                gate_state.target.calls.count(end);
+                if probe.is_some() || !(gate_state.is_duplicate_failure && end == CallEnd::Failed) {
+                    gate_state.circuits.record(&gate_state.target.name, end, probe);
                 }
             }
-            (hold.admitted.take(), hold.passed, hold.target.clone())
+            (gate_state.admitted.take(), gate_state.passed, gate_state.target.clone())
         };
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
@@ -361,12 +363,12 @@ impl Call {
         }
         // A request that reached its gate too late is admitted again and gets a new decision.
         if let Some(mut decision) = decision.filter(|_| passed == GateStatus::NotYet) {
-            let has_left = matches!(
+            let has_disconnected = matches!(
                 ending,
                 CallEnding::Cut { by: InterruptSource::Client, .. }
                     | CallEnding::Unknown { by: InterruptSource::Client }
             );
-            decision.facts.end = if has_left { AttemptEnd::Left } else { AttemptEnd::Unreached };
+            decision.facts.end = if has_disconnected { AttemptEnd::Left } else { AttemptEnd::Unreached };
             open.set_decision(decision);
         }
         // Dropping an admission that was never used refunds it in full.

@@ -53,8 +53,8 @@ const PING_AFTER: Duration = Duration::from_secs(20);
 /// The age at which a socket is closed between two responses, as OpenAI does.
 const SOCKET_AGE_MAX: Duration = Duration::from_secs(3_600);
 
-/// The maximum time that a client can take to acknowledge the close frame. This is one round trip, and a more distant client still receives
-/// the frame.
+/// The maximum time that a client can take to acknowledge the close frame. This is one round trip, and a more distant
+/// client still receives the frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The subprotocol prefix with which browsers send their API key, because they cannot set headers. Source: OpenAI,
@@ -169,9 +169,11 @@ impl Handshake {
         let stopping = handover.stopping.clone();
         let serving = async move {
             let Ok(stream) = upgrade.await else { return };
-            let most = Some(asker.app.bodies.bytes_max);
-            let config =
-                WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
+            let message_bytes_max = Some(asker.app.bodies.bytes_max);
+            let config = WebSocketConfig::default()
+                .read_buffer_size(16 << 10)
+                .max_message_size(message_bytes_max)
+                .max_frame_size(message_bytes_max);
             let key_id = asker.authenticate(group).await.map_or([0; 16], |caller| caller.key_id);
             let stream = MeteredConnection {
                 io: TokioIo::new(stream),
@@ -180,9 +182,10 @@ impl Handshake {
             };
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let now = Instant::now();
-            let mut looks = tokio::time::interval_at(Instant::now() + KEY_CHECK_INTERVAL, KEY_CHECK_INTERVAL);
-            looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            serve(asker, ClientSocket { stream, key_id, stopping, looks, opened: now, last_sent: now }).await;
+            let mut check_interval = tokio::time::interval_at(Instant::now() + KEY_CHECK_INTERVAL, KEY_CHECK_INTERVAL);
+            check_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            serve(asker, ClientSocket { stream, key_id, stopping, looks: check_interval, opened: now, last_sent: now })
+                .await;
         };
         *handover.serving.lock() = Some(Box::pin(serving));
         let mut response = Response::new(Body::empty());
@@ -246,12 +249,12 @@ enum SocketEvent {
 }
 
 impl ClientSocket {
-    /// Waits for the next event. Messages are read only if `listens` is true.
-    async fn next(&mut self, listens: bool) -> SocketEvent {
+    /// Waits for the next event. Messages are read only if `should_read` is true.
+    async fn next(&mut self, should_read: bool) -> SocketEvent {
         loop {
             let message = tokio::select! {
                 _ = self.looks.tick() => return SocketEvent::Look,
-                message = self.stream.next(), if listens => message,
+                message = self.stream.next(), if should_read => message,
             };
             match message {
                 Some(Ok(message @ (Message::Text(_) | Message::Binary(_)))) => {

@@ -84,9 +84,9 @@ impl WaitingClient {
     /// Returns `Ready` when the client has been idle long enough to need a ping.
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ping_after = self.app.client.ping_after;
-        let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
-        ready!(alarm.as_mut().poll(cx));
-        alarm.as_mut().reset(Instant::now() + ping_after);
+        let timer = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
+        ready!(timer.as_mut().poll(cx));
+        timer.as_mut().reset(Instant::now() + ping_after);
         Poll::Ready(())
     }
 }

@@ -1,5 +1,5 @@
-//! A model's price at each of its targets, where those can differ: `MODEL@TARGET` overrides the model's price, and list prices depend on
-//! the provider.
+//! A model's price at each of its targets, where those can differ: `MODEL@TARGET` overrides the model's price, and list
+//! prices depend on the provider.
 
 use dialects::chat::{Units, Usage};
 use engine::price_lookup::{explicit_price, list_price, target_price};
@@ -18,21 +18,21 @@ impl TargetPrices {
     /// each target.
     pub(crate) fn for_request(prices: &dyn Prices, model: &str, found: &ResolvedModel) -> (Price, Self) {
         let targets = &found.pool.targets;
-        let own = explicit_price(prices, model, found);
+        let explicit = explicit_price(prices, model, found);
         let has_locations = targets.iter().any(|target| target.location.is_known());
         let is_listed =
-            own.is_none() && prices.uses_list_prices() && targets.iter().any(|target| target.seller.is_some());
+            explicit.is_none() && prices.uses_list_prices() && targets.iter().any(|target| target.seller.is_some());
         if !has_locations && !is_listed {
-            return (own.unwrap_or_default(), Self::default());
+            return (explicit.unwrap_or_default(), Self::default());
         }
         let price = |target: &Target| {
             let of_target = has_locations.then(|| target_price(prices, found, target)).flatten();
-            of_target.or_else(|| own.clone()).or_else(|| list_price(prices, found, target)).unwrap_or_default()
+            of_target.or_else(|| explicit.clone()).or_else(|| list_price(prices, found, target)).unwrap_or_default()
         };
         // Suppliers state their own prices.
         let priced = targets.iter().filter(|target| target.dialect != Dialect::Marketplace);
         let all = Self(priced.map(|target| (target.name.clone(), price(target))).collect());
-        (all.highest().or(own).unwrap_or_default(), all)
+        (all.highest().or(explicit).unwrap_or_default(), all)
     }
 
     fn highest(&self) -> Option<Price> {

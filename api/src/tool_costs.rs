@@ -1,5 +1,5 @@
-//! The cost of a request's provider-run tools: the reservation under a budget, the cap on calls that keeps the provider within it, and the
-//! estimate for calls that the response does not report.
+//! The cost of a request's provider-run tools: the reservation under a budget, the cap on calls that keeps the provider
+//! within it, and the estimate for calls that the response does not report.
 
 use dialects::chat::{MediaTokens, SubCall, ToolKind, Units, Usage, UsageBasis};
 use dialects::endpoints::{EndpointKind, IMAGE_INPUT_TOKENS, KINDS, Unit, image_output_tokens};
@@ -113,8 +113,8 @@ impl ToolCosts {
 
     /// Returns the cap that a request starts with, or `None` if no tool needs one.
     pub(crate) fn initial_cap(&self, default: u32) -> Option<ToolCap> {
-        let most = self.capped_tools().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
-        Some(ToolCap { default, most })
+        let maximum = self.capped_tools().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
+        Some(ToolCap { default, most: maximum })
     }
 
     /// Returns the reservation for the tools whose calls `cap` limits.
@@ -147,7 +147,8 @@ impl ToolCosts {
         self.find(call.tool?)?.own_price.clone()
     }
 
-    /// Counts one call of the most expensive tool, for a request that the provider received and whose response was lost.
+    /// Counts one call of the most expensive tool, for a request that the provider received and whose response was
+    /// lost.
     pub(crate) fn assume_one_call(&self, usage: &mut Usage) {
         let billed = self.tools.iter().filter_map(|priced| Some((priced.call_nano_usd, priced.tool.kind?)));
         if let Some((_, kind)) = billed.max_by_key(|(nano_usd, _)| *nano_usd) {

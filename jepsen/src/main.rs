@@ -137,7 +137,7 @@ fn list() -> String {
     section("workloads", workload::WORKLOADS.iter().map(|workload| (workload.name, workload.about)).collect());
     section("nemeses", nemesis::NEMESES.iter().map(|nemesis| (nemesis.name, nemesis.about)).collect());
     let all: Vec<&str> = nemesis::ADMINISTRATION_ALL.iter().map(|nemesis| nemesis.name).collect();
-    section("in their place", vec![(nemesis::ADMINISTRATION, &format!("what an operator does: {}", all.join(", ")))]);
+    section("nemesis groups", vec![(nemesis::ADMINISTRATION, &format!("operator tasks: {}", all.join(", ")))]);
     for (title, property) in [("safety checkers", Property::Safety), ("timing checkers", Property::Timing)] {
         let checkers = checker::CHECKERS.iter().filter(|checker| checker.property() == property);
         section(title, checkers.map(|checker| (checker.name, checker.claim)).collect());
@@ -184,7 +184,7 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
     let names = selftest::SABOTAGES.iter().map(|one| one.name).collect::<Vec<_>>().join(", ");
     anyhow::ensure!(
         selftest::SABOTAGES.iter().any(|one| chosen(&one)),
-        "there is no self-test of that name; these are: {names}"
+        "unknown self-test; the self-tests are: {names}"
     );
     for sabotage in selftest::SABOTAGES.iter().filter(chosen) {
         let selftest::Detection::Run { nodes, time_s, seed, workload, nemesis, checker } = sabotage.seen else {
@@ -213,10 +213,10 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
         let findings = report["findings"].as_array().cloned().unwrap_or_default();
         let invalid = findings.iter().filter(|one| one["verdict"] == "invalid" || one["verdict"] == "timing_miss");
         let invalid: Vec<String> = invalid.filter_map(|one| one["checker"].as_str().map(str::to_owned)).collect();
-        let (is_so, said) = selftest::evaluate(sabotage, checker, &invalid);
-        let word = if is_so { "as it must" } else { "NOT AS IT MUST" };
-        print_text(&format!("{:<16} {:<56} {word}: {said}\n", sabotage.name, sabotage.about))?;
-        all = all.max(if is_so { Verdict::Valid } else { Verdict::Invalid });
+        let (is_expected, description) = selftest::evaluate(sabotage, checker, &invalid);
+        let word = if is_expected { "as expected" } else { "UNEXPECTED" };
+        print_text(&format!("{:<16} {:<56} {word}: {description}\n", sabotage.name, sabotage.about))?;
+        all = all.max(if is_expected { Verdict::Valid } else { Verdict::Invalid });
     }
     Ok(all)
 }
@@ -250,18 +250,18 @@ fn drive(plan: &run::Plan) -> anyhow::Result<Verdict> {
 fn bin_dir(given: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     match given {
         Some(dir) => Ok(dir),
-        None => Ok(std::env::current_exe()?.parent().context("this program has no directory")?.to_owned()),
+        None => Ok(std::env::current_exe()?.parent().context("cannot find the directory of this program")?.to_owned()),
     }
 }
 
 fn plan(args: RunArgs) -> anyhow::Result<run::Plan> {
-    anyhow::ensure!([1, 3, 5].contains(&args.nodes), "--nodes is 1, 3 or 5");
+    anyhow::ensure!([1, 3, 5].contains(&args.nodes), "--nodes must be 1, 3 or 5");
     let seed = args.seed.unwrap_or_else(clock::wall_us);
     let bin_dir = bin_dir(args.bin_dir)?;
     let out = args.out.unwrap_or_else(|| PathBuf::from(format!("data/jepsen/{seed}")));
     anyhow::ensure!(
         !out.join(report::HISTORY).exists(),
-        "{} holds a report already: name another --out",
+        "{} already contains a report: choose another --out",
         out.display()
     );
     let command = format!(

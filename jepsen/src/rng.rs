@@ -11,11 +11,11 @@ impl Rng {
     /// Creates the stream for a seed and a name. Each consumer has a separate stream, so an extra draw by one consumer
     /// does not affect the others.
     pub(crate) fn from_seed(seed: u64, name: &str) -> Self {
-        let mut chance = Self(seed);
+        let mut rng = Self(seed);
         for byte in name.bytes() {
-            chance.0 = chance.next() ^ u64::from(byte);
+            rng.0 = rng.next() ^ u64::from(byte);
         }
-        chance
+        rng
     }
 
     /// Returns the next number in the stream.

@@ -44,7 +44,7 @@ const fn run(
 pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: NO_SABOTAGE,
-        about: "the true rules",
+        about: "no defect",
         seen: run(3, 60, ("burst,capacity,register", "isolate-leader,transfer,power-loss"), ""),
     },
     Sabotage {
@@ -54,17 +54,17 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
     Sabotage {
         name: "rule-b",
-        about: "a holder does not look whether its lease has ended",
+        about: "a holder does not check whether its lease has expired",
         seen: Detection::Test("schedules::with_rule_b_off_a_cut_off_holder_admits_past_its_lease"),
     },
     Sabotage {
         name: "rule-c",
-        about: "a lease runs from the reply, not from the sending",
+        about: "a lease starts at the reply instead of the request",
         seen: Detection::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
     },
     Sabotage {
         name: "rule-d",
-        about: "units of an ended lease go back to the bucket",
+        about: "units of an expired lease return to the bucket",
         seen: Detection::Test("schedules::with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again"),
     },
     Sabotage {
@@ -74,7 +74,7 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
     Sabotage {
         name: "rule-f",
-        about: "a refund is not held to the room that there was",
+        about: "a refund is not capped at the bucket's earlier headroom",
         seen: run(3, 40, ("burst", "none"), "curve refunds"),
     },
     Sabotage {
@@ -84,7 +84,7 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
     Sabotage {
         name: "rule-k",
-        about: "a second probe is granted while the first one is out",
+        about: "a second probe is granted while one is in flight",
         seen: run(3, 60, ("circuit", "none"), "probes"),
     },
     Sabotage {
@@ -99,22 +99,22 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
     Sabotage {
         name: "leak-on-cancel",
-        about: "a client that leaves takes its permit along",
+        about: "a client that disconnects leaks its permit",
         seen: run(1, 20, ("capacity", "none"), "quiet"),
     },
     Sabotage {
         name: "repeat-rows",
-        about: "usage rows are projected twice",
+        about: "usage records are stored twice",
         seen: run(1, 15, ("capacity", "none"), "usage"),
     },
     Sabotage {
         name: "stale-read",
-        about: "admin reads answer from the node's own copy",
+        about: "admin reads use the node's possibly stale copy",
         seen: run(3, 60, ("register,capacity", "isolate-leader"), "register"),
     },
     Sabotage {
         name: "clock-from-zero",
-        about: "a leader that has just started stamps by a clock that begins at 0",
+        about: "a restarted leader's timestamps start again from 0",
         seen: run(3, 40, ("contended", "restart-leader"), "useful"),
     },
     Sabotage {
@@ -128,16 +128,16 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
 /// violations and missed timing bounds.
 pub(crate) fn evaluate(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
     let named = invalid.iter().find(|name| name.starts_with(checker));
-    let is_so = match sabotage.name {
+    let is_expected = match sabotage.name {
         NO_SABOTAGE => invalid.is_empty(),
         _ => named.is_some(),
     };
-    let said = match (named, invalid) {
+    let description = match (named, invalid) {
         (Some(name), _) => format!("found by {name}"),
         (None, []) => "nothing found".to_owned(),
-        (None, others) => format!("found by others only: {}", others.join(", ")),
+        (None, others) => format!("found only by other checkers: {}", others.join(", ")),
     };
-    (is_so, said)
+    (is_expected, description)
 }
 
 #[cfg(test)]

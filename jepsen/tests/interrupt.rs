@@ -98,7 +98,7 @@ fn two_concurrent_runs_do_not_conflict() {
     assert!(Command::new("kill").args(["-INT", &one.0.id().to_string()]).status().unwrap().success());
     one.0.wait().unwrap();
     until("the first one is gone", || processes_of(&one.1).is_empty());
-    assert!(!processes_of(&other.1).is_empty(), "the end of one run has ended the other");
+    assert!(!processes_of(&other.1).is_empty(), "stopping one run also stopped the other");
     assert!(Command::new("kill").args(["-INT", &other.0.id().to_string()]).status().unwrap().success());
     other.0.wait().unwrap();
     until("the second one is gone", || processes_of(&other.1).is_empty());
@@ -152,7 +152,7 @@ fn namespaced_runs_do_not_conflict_and_leave_no_namespace_device_or_process() {
         assert!(Command::new("kill").args([signal, &run.id().to_string()]).status().unwrap().success());
         run.wait().unwrap();
     }
-    until("nobody is in one of them", || {
+    until("no process remains in either namespace", || {
         let left = namespaces(|_| true);
         left.is_disjoint(&of_one) && left.is_disjoint(&of_other)
     });

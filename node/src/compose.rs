@@ -37,8 +37,8 @@ use tokio_util::sync::CancellationToken;
 /// The maximum time that a stopping node waits for its database. Unwritten records remain in the journal.
 const DATABASE_WAIT: Duration = Duration::from_secs(5);
 
-/// The maximum time that the leadership transfer can take: 20 round trips at the largest supported distance (150 ms). After that, the other
-/// nodes hold an election.
+/// The maximum time that the leadership transfer can take: 20 round trips at the largest supported distance (150 ms).
+/// After that, the other nodes hold an election.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An assembled node that does not accept requests yet.
@@ -93,16 +93,16 @@ impl Node {
         let settings = disk.instrument(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
         let group = start_group(settings, replica, raft.cluster.join, &identity, &data).await?;
         let issuers = trust_issuers(&api, &identity)?;
-        let doubles = DuplicateInstances::default();
-        doubles.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
+        let duplicates = DuplicateInstances::default();
+        duplicates.set(DuplicateInstances::COPIED_DATA, data.copy_warning());
         raft::metrics::register(metrics.registry(), &group)?;
-        admin::background::cluster_fencing::start_job(identity.clone(), (*group).clone(), doubles.clone());
-        let life = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
+        admin::background::cluster_fencing::start_job(identity.clone(), (*group).clone(), duplicates.clone());
+        let start_count = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
         let file = data.path().join("prices.json");
         let prices = PriceBook::start(&api, identity.clone(), file, metrics.registry())?.await;
         // Models that were added earlier also have their limits in the ledger.
         let (served, _) = api.with_added(&admin::added_models(data.path()));
-        let options = Options { data_dir: data.path().to_owned(), ..options(&raft, &served, life) };
+        let options = Options { data_dir: data.path().to_owned(), ..options(&raft, &served, start_count) };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
         start_limit_jobs(&capacity, &identity);
@@ -123,7 +123,7 @@ impl Node {
             uploads: data.path().to_owned(),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
-            doubles,
+            doubles: duplicates,
             webhook,
         };
         let app = App::new(&api, parts)?;
@@ -180,13 +180,13 @@ impl Node {
         store::conversations::start_response_cleanup(jobs, database.clone(), responses_hours);
         let stop_accepting = CancellationToken::new();
         let stopped = Box::pin(stop_accepting.clone().cancelled_owned());
-        let lines = (batches.start(stop_accepting.clone()), Duration::from_millis(http.drain_timeout_ms));
-        let of_traces = app.clone();
+        let batch_worker = (batches.start(stop_accepting.clone()), Duration::from_millis(http.drain_timeout_ms));
+        let tracing_app = app.clone();
         let server = async move {
             let calendar = admin.calendar().clone();
-            let operators = admin::router(admin);
-            let pages = console::router::<Arrival>(operators.clone(), door, calendar);
-            let router = api::router(app.clone()).merge(batches.router()).merge(operators).merge(pages);
+            let admin_router = admin::router(admin);
+            let console_router = console::router::<Arrival>(admin_router.clone(), door, calendar);
+            let router = api::router(app.clone()).merge(batches.router()).merge(admin_router).merge(console_router);
             debug_assert_eq!(
                 admin::paths_without_rule(&router),
                 [""; 0],
@@ -195,11 +195,11 @@ impl Node {
             api::serve(app, router, &http, listener, stopped, cores).await
         };
         Ok(RunningNode {
-            app: of_traces,
+            app: tracing_app,
             address,
             stop_accepting,
             server: tokio::spawn(server),
-            lines,
+            lines: batch_worker,
             identity,
             group,
             data,
@@ -241,8 +241,9 @@ impl RunningNode {
     pub(crate) async fn drain(mut self) {
         self.transfer_leadership().await;
         self.stop_accepting.cancel();
-        let (served, lines) = tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
-        if lines.is_err() {
+        let (served, batch_result) =
+            tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
+        if batch_result.is_err() {
             tracing::warn!(
                 "some batch requests did not finish within `http.drain_timeout_ms`; other nodes will retry them"
             );
@@ -368,10 +369,10 @@ async fn start_group(
     Ok(group)
 }
 
-fn options(raft: &raft::config::Config, api: &gateway_config::Config, life: u64) -> Options {
+fn options(raft: &raft::config::Config, api: &gateway_config::Config, start_count: u64) -> Options {
     Options {
         node: NodeId(raft.node.id),
-        life,
+        life: start_count,
         degraded_after: Duration::from_millis(raft.cluster.degraded_after_ms),
         ..Options::from_config(api)
     }

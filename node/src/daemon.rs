@@ -95,13 +95,13 @@ pub fn main() -> ExitCode {
         }),
         DaemonCommand::Dev(args) => args.plan().and_then(run),
     };
-    let sentences = match outcome {
+    let messages = match outcome {
         Ok(code) => return code,
-        Err(sentences) => sentences,
+        Err(messages) => messages,
     };
-    for sentence in sentences {
+    for message in messages {
         // If standard error is closed, there is nowhere to report the failure.
-        let _ = writeln!(stderr(), "gatewayd: {sentence}");
+        let _ = writeln!(stderr(), "gatewayd: {message}");
     }
     ExitCode::from(EXIT_START_FAILED)
 }
@@ -122,15 +122,15 @@ fn fault_messages(faults: Vec<Fault>) -> Vec<String> {
 
 /// Formats an error and its causes as one message, skipping causes that the message already includes.
 fn format_error_chain(error: anyhow::Error) -> Vec<String> {
-    let mut sentence = String::new();
-    for said in error.chain().map(ToString::to_string).filter(|said| !said.is_empty()) {
-        if sentence.is_empty() {
-            sentence = said;
-        } else if !sentence.contains(&said) {
-            sentence = format!("{sentence}: {said}");
+    let mut message = String::new();
+    for cause in error.chain().map(ToString::to_string).filter(|cause| !cause.is_empty()) {
+        if message.is_empty() {
+            message = cause;
+        } else if !message.contains(&cause) {
+            message = format!("{message}: {cause}");
         }
     }
-    vec![sentence]
+    vec![message]
 }
 
 fn print(text: &str) -> Result<ExitCode, Vec<String>> {
@@ -198,7 +198,7 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
     if let (Some(banner), Some(key)) = (plan.dev, key) {
         banner.print(serving.address(), &key, &data_dir);
     }
-    let broke_off = tokio::select! {
+    let failed = tokio::select! {
         () = stop.wait_first() => {
             tracing::info!("shutting down; waiting for in-flight requests to finish");
             false
@@ -209,7 +209,7 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
         }
     };
     ready.remove();
-    if broke_off {
+    if failed {
         return Ok(ExitCode::from(EXIT_UNCLEAN));
     }
     tokio::select! {

@@ -147,7 +147,7 @@ impl TryFrom<peer::Reply> for Reply {
             index: reply.index,
             stamp: Stamp(reply.stamp_us),
             who: required(reply.who, "whom a reply is for")?.into(),
-            answers_to: reply.answers_to.map(|answered| (answered.number, BootTime(answered.sent_us))),
+            answers_to: reply.answers_to.map(|original| (original.number, BootTime(original.sent_us))),
             pools: reply.pools.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             decisions: reply.decisions.into_iter().map(decode_decision).collect::<Result<_, _>>()?,
             recall: SliceRecall {
@@ -231,11 +231,11 @@ fn decode_decision(decision: peer::LeaderDecision) -> Result<(u64, LeaderDecisio
             position: granted.position,
             aged: granted.aged,
         },
-        peer::leader_decision::Decision::Refused(refused) => LeaderDecision::Refused {
-            dimension: refused.dimension().try_into()?,
-            scope: required(refused.scope, "whose limit refused")?.try_into()?,
-            retry: required(refused.retry, "when to come back")?.try_into()?,
-            retry_us: refused.retry_us,
+        peer::leader_decision::Decision::Refused(rejection) => LeaderDecision::Refused {
+            dimension: rejection.dimension().try_into()?,
+            scope: required(rejection.scope, "whose limit refused")?.try_into()?,
+            retry: required(rejection.retry, "when to come back")?.try_into()?,
+            retry_us: rejection.retry_us,
         },
     };
     Ok((seq, found))

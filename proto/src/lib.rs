@@ -72,8 +72,8 @@ pub fn decode(bytes: &[u8]) -> Result<ledger::entry::Entry, DecodeError> {
     message.try_into()
 }
 
-fn malformed(what: &str) -> DecodeError {
-    DecodeError::Malformed(what.to_owned())
+fn malformed(reason: &str) -> DecodeError {
+    DecodeError::Malformed(reason.to_owned())
 }
 
 /// Unwraps a message field that is optional in proto3 but required by the ledger.

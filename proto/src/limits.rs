@@ -80,8 +80,8 @@ impl From<QuotaKind> for pb::QuotaKind {
 /// Decodes a quota kind. An unrecognized value was written by a newer version.
 pub(crate) fn decode_quota_kind(kind: i32) -> Result<QuotaKind, DecodeError> {
     let number = usize::try_from(kind).map_err(|_| DecodeError::UnknownEvent)?;
-    let place = number.checked_sub(1).ok_or_else(|| malformed("a quota's kind is missing"))?;
-    QuotaKind::ALL.get(place).copied().ok_or(DecodeError::UnknownEvent)
+    let index = number.checked_sub(1).ok_or_else(|| malformed("a quota's kind is missing"))?;
+    QuotaKind::ALL.get(index).copied().ok_or(DecodeError::UnknownEvent)
 }
 
 impl From<DegradedMode> for pb::DegradedMode {

@@ -355,9 +355,9 @@ impl TryFrom<pb::Op> for Op {
     }
 }
 
-fn encode_reserve(who: &LeaseId, seq: u64, pool: PoolId, spend: &Spend, tenants: &Tenants) -> pb::Reserve {
+fn encode_reserve(lease_id: &LeaseId, seq: u64, pool: PoolId, spend: &Spend, tenants: &Tenants) -> pb::Reserve {
     pb::Reserve {
-        who: Some(who.into()),
+        who: Some(lease_id.into()),
         seq,
         pool: pool.0,
         tokens: spend.tokens,

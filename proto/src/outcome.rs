@@ -39,10 +39,10 @@ impl TryFrom<peer::Outcome> for Outcome {
             Kind::Stale(stale) => Self::Stale(stale.epoch.map(Epoch)),
             Kind::Reserved(hold) => Self::Reserved(hold.try_into()?),
             Kind::Short(_) => Self::Short,
-            Kind::Refused(refused) => Self::Refused {
-                dimension: refused.dimension().try_into()?,
-                scope: required(refused.scope, "whose limit refused")?.try_into()?,
-                retry: required(refused.retry, "when to come back")?.try_into()?,
+            Kind::Refused(rejection) => Self::Refused {
+                dimension: rejection.dimension().try_into()?,
+                scope: required(rejection.scope, "whose limit refused")?.try_into()?,
+                retry: required(rejection.retry, "when to come back")?.try_into()?,
             },
             Kind::Nothing(_) => Self::Nothing,
         })
@@ -152,7 +152,7 @@ impl From<Retry> for peer::Retry {
             Retry::NextDay => When::NextDay(peer::Empty {}),
             Retry::NextMonth => When::NextMonth(peer::Empty {}),
             Retry::OnRelease => When::OnRelease(peer::Empty {}),
-            Retry::Never(most) => When::Never(most),
+            Retry::Never(max) => When::Never(max),
             Retry::Ended => When::Ended(peer::Empty {}),
             Retry::NextWeek => When::NextWeek(peer::Empty {}),
             Retry::Quarter(quarter) => When::Quarter(quarter),
@@ -170,7 +170,7 @@ impl TryFrom<peer::Retry> for Retry {
             When::NextDay(_) => Self::NextDay,
             When::NextMonth(_) => Self::NextMonth,
             When::OnRelease(_) => Self::OnRelease,
-            When::Never(most) => Self::Never(most),
+            When::Never(max) => Self::Never(max),
             When::Ended(_) => Self::Ended,
             When::NextWeek(_) => Self::NextWeek,
             When::Quarter(quarter) => Self::Quarter(quarter),

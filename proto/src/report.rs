@@ -5,14 +5,18 @@ use ledger::entry::{Amounts, LeaseId, PoolReport, RateReport, Refund, Report, Re
 use ledger::model::{CallerAmounts, Epoch, Incarnation, NodeId, PoolId, Spend};
 
 impl From<&LeaseId> for pb::LeaseId {
-    fn from(who: &LeaseId) -> Self {
-        Self { node: who.node.0, incarnation: who.incarnation.0, epoch: who.epoch.0 }
+    fn from(lease_id: &LeaseId) -> Self {
+        Self { node: lease_id.node.0, incarnation: lease_id.incarnation.0, epoch: lease_id.epoch.0 }
     }
 }
 
 impl From<pb::LeaseId> for LeaseId {
-    fn from(who: pb::LeaseId) -> Self {
-        Self { node: NodeId(who.node), incarnation: Incarnation(who.incarnation), epoch: Epoch(who.epoch) }
+    fn from(lease_id: pb::LeaseId) -> Self {
+        Self {
+            node: NodeId(lease_id.node),
+            incarnation: Incarnation(lease_id.incarnation),
+            epoch: Epoch(lease_id.epoch),
+        }
     }
 }
 
@@ -77,7 +81,7 @@ impl From<pb::Report> for Report {
             absorbed: report.absorbed,
             ends: report.ends.into_iter().map(Into::into).collect(),
             low: report.low,
-            shares: report.shares.into_iter().map(|kept| (PoolId(kept.pool), kept.version)).collect(),
+            shares: report.shares.into_iter().map(|share| (PoolId(share.pool), share.version)).collect(),
             lowered: report.lowered.into_iter().map(Into::into).collect(),
         }
     }

@@ -47,11 +47,14 @@ struct Metric {
 
 /// Returns the trigger `metadata` from a request frame, or `None` if the frame is not a valid request.
 ///
-/// Set `is_of_metrics` for a `GetMetrics` request, which nests the metadata one level deeper.
-pub fn decode_metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, String>> {
+/// Set `is_metrics_request` for a `GetMetrics` request, which nests the metadata one level deeper.
+pub fn decode_metadata(frame: &[u8], is_metrics_request: bool) -> Option<BTreeMap<String, String>> {
     let (&[0, ..], message) = frame.split_first_chunk::<5>()? else { return None };
-    let object =
-        if is_of_metrics { MetricsRequest::decode(message).ok()?.object } else { ScaledObject::decode(message).ok() };
+    let object = if is_metrics_request {
+        MetricsRequest::decode(message).ok()?.object
+    } else {
+        ScaledObject::decode(message).ok()
+    };
     object.map(|object| object.metadata)
 }
 

@@ -49,10 +49,10 @@ impl TryFrom<Change> for TimeRuleChange {
                 limits: set.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
             Change::Remove(name) => Self::Remove(name.into()),
-            Change::Show(shown) => Self::Show {
-                node: NodeId(shown.node),
-                voters: shown.voters.into_iter().map(NodeId).collect(),
-                rules: shown.rules.into_iter().map(Into::into).collect(),
+            Change::Show(report) => Self::Show {
+                node: NodeId(report.node),
+                voters: report.voters.into_iter().map(NodeId).collect(),
+                rules: report.rules.into_iter().map(Into::into).collect(),
             },
             Change::Hold(held) => Self::Hold {
                 of: required(held.of, "whose values are held")?.try_into()?,
@@ -68,7 +68,7 @@ impl TryFrom<Change> for TimeRuleChange {
 }
 
 impl From<&(TimedSubject, TimedValue)> for pb::TimedSetting {
-    fn from((of, value): &(TimedSubject, TimedValue)) -> Self {
+    fn from((subject, value): &(TimedSubject, TimedValue)) -> Self {
         let (rate, amount) = match value {
             TimedValue::Requests(limit)
             | TimedValue::Tokens(limit)
@@ -78,7 +78,7 @@ impl From<&(TimedSubject, TimedValue)> for pb::TimedSetting {
             TimedValue::Weight(weight) => (None, Some(u64::from(*weight))),
             TimedValue::Priority(priority) => (None, Some(u64::from(*priority))),
         };
-        Self { of: Some(of.into()), kind: Some(value.kind().into()), rate, amount }
+        Self { of: Some(subject.into()), kind: Some(value.kind().into()), rate, amount }
     }
 }
 
@@ -109,8 +109,8 @@ fn narrow_amount<T: TryFrom<u64>>(amount: Option<u64>) -> Result<T, DecodeError>
 }
 
 impl From<&TimedSubject> for pb::TimedSubject {
-    fn from(of: &TimedSubject) -> Self {
-        let subject = match of {
+    fn from(value: &TimedSubject) -> Self {
+        let subject = match value {
             TimedSubject::Pool(name) => Subject::Pool(name.as_ref().to_owned()),
             TimedSubject::Tenant(scope) => Subject::Tenant(scope.into()),
             TimedSubject::Tier(name) => Subject::Tier(name.as_ref().to_owned()),
@@ -122,8 +122,8 @@ impl From<&TimedSubject> for pb::TimedSubject {
 impl TryFrom<pb::TimedSubject> for TimedSubject {
     type Error = DecodeError;
 
-    fn try_from(of: pb::TimedSubject) -> Result<Self, DecodeError> {
-        Ok(match required(of.subject, "the subject of a scheduled setting")? {
+    fn try_from(message: pb::TimedSubject) -> Result<Self, DecodeError> {
+        Ok(match required(message.subject, "the subject of a scheduled setting")? {
             Subject::Pool(name) => Self::Pool(name.into()),
             Subject::Tenant(scope) => Self::Tenant(scope.try_into()?),
             Subject::Tier(name) => Self::Tier(name.into()),
@@ -150,10 +150,10 @@ impl From<TimedKind> for pb::TimedKind {
 impl TryFrom<pb::TimedKind> for TimedKind {
     type Error = DecodeError;
 
-    fn try_from(of: pb::TimedKind) -> Result<Self, DecodeError> {
+    fn try_from(message: pb::TimedKind) -> Result<Self, DecodeError> {
         // An unrecognized value was written by a newer version.
-        let kind = TimedValueKind::try_from(of.kind).map_err(|_| DecodeError::UnknownEvent)?;
-        if kind != TimedValueKind::Quota && of.quota != 0 {
+        let kind = TimedValueKind::try_from(message.kind).map_err(|_| DecodeError::UnknownEvent)?;
+        if kind != TimedValueKind::Quota && message.quota != 0 {
             return Err(malformed("a value names a quota that it is none of"));
         }
         Ok(match kind {
@@ -163,7 +163,7 @@ impl TryFrom<pb::TimedKind> for TimedKind {
             TimedValueKind::InputTokens => Self::InputTokens,
             TimedValueKind::OutputTokens => Self::OutputTokens,
             TimedValueKind::Concurrent => Self::Concurrent,
-            TimedValueKind::Quota => Self::Quota(decode_quota_kind(of.quota)?),
+            TimedValueKind::Quota => Self::Quota(decode_quota_kind(message.quota)?),
             TimedValueKind::Weight => Self::Weight,
             TimedValueKind::Priority => Self::Priority,
         })

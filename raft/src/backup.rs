@@ -61,12 +61,12 @@ impl Backup {
     /// Encodes the backup as the contents of a backup file.
     pub fn encode(&self) -> Vec<u8> {
         let version = if self.files.is_empty() { VERSION } else { VERSION_WITH_FILES };
-        let mut named = version.to_le_bytes().to_vec();
-        named.extend_from_slice(&self.cluster_id);
-        let crc = crc32fast::hash(&named).to_le_bytes();
+        let mut version_and_id = version.to_le_bytes().to_vec();
+        version_and_id.extend_from_slice(&self.cluster_id);
+        let crc = crc32fast::hash(&version_and_id).to_le_bytes();
         let [fixed, header, body] = snapshot::encode(&self.snapshot.meta, &self.snapshot.snapshot);
         let files = if self.files.is_empty() { Vec::new() } else { encode_files(&self.files) };
-        [MAGIC, &named[..], &crc, &files, &fixed, &header, &body].concat()
+        [MAGIC, &version_and_id[..], &crc, &files, &fixed, &header, &body].concat()
     }
 
     /// Decodes the contents of a backup file.
@@ -78,12 +78,12 @@ impl Backup {
         if magic != MAGIC {
             return Err(BackupError::NotABackup);
         }
-        let (named, rest) = rest.split_first_chunk::<20>().ok_or(BackupError::Truncated)?;
+        let (version_and_id, rest) = rest.split_first_chunk::<20>().ok_or(BackupError::Truncated)?;
         let (crc, rest) = rest.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
-        if u32::from_le_bytes(*crc) != crc32fast::hash(named) {
+        if u32::from_le_bytes(*crc) != crc32fast::hash(version_and_id) {
             return Err(BackupError::CorruptHeader);
         }
-        let (version, cluster_id) = named.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
+        let (version, cluster_id) = version_and_id.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
         let version = u32::from_le_bytes(*version);
         let (files, rest) = match version {
             VERSION => (BTreeMap::new(), rest),
@@ -123,12 +123,12 @@ impl Backup {
 fn encode_files(files: &Files) -> Vec<u8> {
     let mut bytes = (files.len() as u32).to_le_bytes().to_vec();
     for (name, content) in files {
-        let begin = bytes.len();
+        let start = bytes.len();
         bytes.extend_from_slice(&(name.len() as u32).to_le_bytes());
         bytes.extend_from_slice(&(content.len() as u64).to_le_bytes());
         bytes.extend_from_slice(name.as_bytes());
         bytes.extend_from_slice(content);
-        let crc = crc32fast::hash(&bytes[begin..]);
+        let crc = crc32fast::hash(&bytes[start..]);
         bytes.extend_from_slice(&crc.to_le_bytes());
     }
     bytes

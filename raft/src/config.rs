@@ -1,6 +1,7 @@
 //! Cluster configuration: the node's ID, data directory, peers and timeouts.
 //!
-//! This module defines only plain values and their defaults. The `config_loader` crate reads the files and the environment.
+//! This module defines only plain values and their defaults. The `config_loader` crate reads the files and the
+//! environment.
 
 use base::Problem;
 use serde::{Deserialize, Serialize};
@@ -273,12 +274,12 @@ impl Config {
 
 impl Cluster {
     fn validate_timings(&self, problems: &mut Vec<Problem>) {
-        let least = [
+        let must_be_positive = [
             ("heartbeat_ms", self.heartbeat_ms),
             ("election_ms_min", self.election_ms_min),
             ("snapshot_entries", self.snapshot_entries),
         ];
-        for (name, value) in least {
+        for (name, value) in must_be_positive {
             if value == 0 {
                 problems.push(Problem::new(format!("cluster.{name}"), "must be greater than 0"));
             }
@@ -290,10 +291,10 @@ impl Cluster {
             problems.push(Problem::new("cluster.election_ms_min", "must be at least twice `heartbeat_ms`"));
         }
         // A lease must outlast a leader election. Otherwise, all leases would expire in every failover (decision 0003).
-        let most = (LEASE_MS - CONTACT_AND_COMMIT_MS) / 2;
-        if self.election_ms_max >= most {
+        let election_ms_limit = (LEASE_MS - CONTACT_AND_COMMIT_MS) / 2;
+        if self.election_ms_max >= election_ms_limit {
             let message = format!(
-                "must be less than {most}, so that a leader election finishes before reserved capacity expires \
+                "must be less than {election_ms_limit}, so that a leader election finishes before reserved capacity expires \
                  ({LEASE_MS} ms)"
             );
             problems.push(Problem::new("cluster.election_ms_max", message));

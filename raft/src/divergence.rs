@@ -26,8 +26,8 @@ enum Verdict {
 
 /// Returns the latest log index for which all the given members have a digest. Returns `None` if there is no such
 /// index, or if their digest formats differ.
-pub fn common_digest_index(all: &[&MemberStatus]) -> Option<u64> {
-    let (first, others) = all.split_first()?;
+pub fn common_digest_index(statuses: &[&MemberStatus]) -> Option<u64> {
+    let (first, others) = statuses.split_first()?;
     let shared = first
         .marks
         .keys()
@@ -65,20 +65,20 @@ pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-fn compare_digests(own: NodeId, members: &[(Member, Option<MemberStatus>)]) -> Verdict {
+fn compare_digests(own_id: NodeId, members: &[(Member, Option<MemberStatus>)]) -> Verdict {
     let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
-    let standing = members.iter().find(|(member, _)| member.id == own).and_then(|(_, standing)| standing.as_ref());
-    let Some(standing) = standing else { return Verdict::Alike };
+    let status = members.iter().find(|(member, _)| member.id == own_id).and_then(|(_, status)| status.as_ref());
+    let Some(status) = status else { return Verdict::Alike };
     let mut unclear = None;
-    for (&index, ours) in standing.marks.iter().rev() {
+    for (&index, ours) in status.marks.iter().rev() {
         let mut votes: BTreeMap<u128, BTreeSet<NodeId>> = BTreeMap::new();
         for (member, other) in members.iter().filter(|(member, _)| member.role == Role::Voter) {
-            let other = other.as_ref().filter(|other| other.form == standing.form);
+            let other = other.as_ref().filter(|other| other.form == status.form);
             if let Some(digest) = other.and_then(|other| other.marks.get(&index)) {
                 votes.entry(*digest).or_default().insert(member.id);
             }
         }
-        if let Some((digest, _)) = votes.iter().find(|(_, who)| who.len() * 2 > voters) {
+        if let Some((digest, _)) = votes.iter().find(|(_, nodes)| nodes.len() * 2 > voters) {
             return if digest == ours { Verdict::Alike } else { Verdict::Differs { index } };
         }
         if votes.keys().any(|digest| digest != ours) {

@@ -176,8 +176,8 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// Returns a [`StartError`] if the member cannot start.
     pub async fn start(settings: impl Into<Settings>, machine: M) -> Result<Self, StartError> {
-        let own = Participant::start(settings.into(), Box::new(machine)).await?;
-        Ok(Self { own, machine: PhantomData })
+        let participant = Participant::start(settings.into(), Box::new(machine)).await?;
+        Ok(Self { own: participant, machine: PhantomData })
     }
 
     /// Calls `read` with this node's state machine. No entry is applied until `read` returns.
@@ -208,10 +208,10 @@ impl Participant {
             let store = opened.store.close_notice();
             let applier = Applier::new(machine, opened.snapshots, fault.clone());
             let identity = opened.identity;
-            let pass = Self::load_credentials(&settings, &identity, &fault, tls.is_some())?;
-            let detours = settings.peer.as_ref().map(|peer| peer.detours.clone()).unwrap_or_default();
-            let dial = Dialer::new(pass.clone(), tls, detours);
-            let (raft, standing) = start::start_raft(&settings, &identity, opened.store, applier.clone(), &dial)
+            let credentials = Self::load_credentials(&settings, &identity, &fault, tls.is_some())?;
+            let address_overrides = settings.peer.as_ref().map(|peer| peer.detours.clone()).unwrap_or_default();
+            let dialer = Dialer::new(credentials.clone(), tls, address_overrides);
+            let (raft, start_state) = start::start_raft(&settings, &identity, opened.store, applier.clone(), &dialer)
                 .await
                 .map_err(|error| fault.reason().map_or(error, StartError::Consensus))?;
             let closing = Arc::new(AtomicBool::new(false));
@@ -221,14 +221,14 @@ impl Participant {
             jobs.critical("raft-heartbeats", heartbeats::send(raft.clone(), leadership.clone(), heartbeat));
             let lock = parking_lot::Mutex::new(Some(opened.lock));
             let peer_service = Arc::new(PeerService {
-                pass,
+                pass: credentials,
                 raft: raft.clone(),
                 applier: applier.clone(),
                 leader_inbox: std::sync::OnceLock::new(),
                 shelf: std::sync::OnceLock::new(),
                 settings: std::sync::OnceLock::new(),
                 data_dir: settings.data_dir.clone(),
-                dial: dial.clone(),
+                dial: dialer.clone(),
             });
             let peer = listening.as_ref().and_then(|listening| listening.address().ok());
             let stop_peers = watch::Sender::new(false);
@@ -245,7 +245,7 @@ impl Participant {
                 closing,
                 store,
                 lock,
-                dial,
+                dial: dialer,
                 peer_service,
                 peer,
                 stop_peers,
@@ -257,7 +257,7 @@ impl Participant {
                 jobs: jobs.clone(),
             };
             let group = Self { inner: Arc::new(inner) };
-            if let Err(error) = group.enter_cluster(&settings, standing).await {
+            if let Err(error) = group.enter_cluster(&settings, start_state).await {
                 group.shutdown().await;
                 return Err(error);
             }
@@ -303,9 +303,9 @@ impl Participant {
         let Inner { dial, peer, .. } = &*self.inner;
         let node = settings.node_id;
         let address = peer.and_then(|_| self.member_address(settings.node_id))?;
-        let asked = network::status(dial, node, &address, false);
-        let answer = tokio::time::timeout(DUPLICATE_CHECK_TIMEOUT, asked).await.ok()?.ok()?;
-        let is_other = !answer.process.is_empty() && answer.process != dial.pass.process();
+        let status_call = network::status(dial, node, &address, false);
+        let response = tokio::time::timeout(DUPLICATE_CHECK_TIMEOUT, status_call).await.ok()?.ok()?;
+        let is_other = !response.process.is_empty() && response.process != dial.pass.process();
         is_other.then(|| StartError::RunsElsewhere { node, address, path: settings.data_dir.clone() })
     }
 
@@ -313,8 +313,8 @@ impl Participant {
     /// and the result of applying it.
     ///
     /// # Errors
-    /// Returns a [`ConsensusError`] if the entry was rejected or its outcome is unknown. A caller that stops waiting must
-    /// also treat the outcome as unknown.
+    /// Returns a [`ConsensusError`] if the entry was rejected or its outcome is unknown. A caller that stops waiting
+    /// must also treat the outcome as unknown.
     pub fn propose(&self, payload: Vec<u8>) -> BoxFuture<'_, Result<(u64, u64, ApplyResult), ConsensusError>> {
         Box::pin(async move {
             let bytes = payload.len();
@@ -344,7 +344,7 @@ impl Participant {
     ///
     /// Returns `false` if no majority confirms a leader within the timeout, or if this node then fails to catch up
     /// within the same timeout.
-    pub fn catch_up(&self, within: Duration) -> BoxFuture<'_, bool> {
+    pub fn catch_up(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let index = async {
                 loop {
@@ -361,8 +361,8 @@ impl Participant {
                     }
                 }
             };
-            match tokio::time::timeout(within, index).await {
-                Ok(index) => self.wait_applied(index, within).await,
+            match tokio::time::timeout(timeout, index).await {
+                Ok(index) => self.wait_applied(index, timeout).await,
                 Err(_) => false,
             }
         })
@@ -444,9 +444,9 @@ impl Participant {
     }
 
     /// Registers the source of the stored responses that peers can fetch from this node.
-    pub fn set_response_source(&self, shelf: Arc<dyn ResponseSource>) {
+    pub fn set_response_source(&self, source: Arc<dyn ResponseSource>) {
         // The source is registered only once, at startup.
-        let _ = self.inner.peer_service.shelf.set(shelf);
+        let _ = self.inner.peer_service.shelf.set(source);
     }
 
     /// Registers the settings that other members can exchange with this node.
@@ -475,8 +475,8 @@ impl Participant {
     }
 
     /// Waits until this node has applied the entry at `index`. Returns `false` on timeout.
-    pub(crate) async fn wait_applied(&self, index: u64, within: Duration) -> bool {
-        let wait = self.inner.raft.wait(Some(within));
+    pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
+        let wait = self.inner.raft.wait(Some(timeout));
         wait.applied_index_at_least(Some(index), "the caller's own entry").await.is_ok()
     }
 

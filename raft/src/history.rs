@@ -68,18 +68,18 @@ impl HistoricalState {
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The requested index has been purged from the log.
-    #[error("log index {asked} is no longer available on this node; the oldest available index is {lowest}")]
+    #[error("log index {requested} is no longer available on this node; the oldest available index is {lowest}")]
     Purged {
         /// The requested index.
-        asked: u64,
+        requested: u64,
         /// The lowest index that is still available.
         lowest: u64,
     },
     /// This node has not applied the requested index yet.
-    #[error("this node has applied the log up to index {applied} and has not reached index {asked} yet")]
+    #[error("this node has applied the log up to index {applied} and has not reached index {requested} yet")]
     ToCome {
         /// The requested index.
-        asked: u64,
+        requested: u64,
         /// The index of the last applied entry.
         applied: u64,
     },
@@ -89,22 +89,27 @@ pub enum HistoryError {
 }
 
 impl Group<Replica> {
-    /// Returns up to `most` committed entries in order, starting at index `from`. The list is empty only if no entry
-    /// arrives within `wait`.
+    /// Returns up to `max_events` committed entries in order, starting at index `from`. The list is empty only if no
+    /// entry arrives within `wait`.
     ///
     /// # Errors
     /// Returns [`HistoryError::Purged`], with the lowest available index, if the entry at `from` has been purged.
-    pub fn events(&self, from: u64, most: usize, wait: Duration) -> BoxFuture<'_, Result<Vec<Event>, HistoryError>> {
+    pub fn events(
+        &self,
+        from: u64,
+        max_events: usize,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Event>, HistoryError>> {
         Box::pin(async move {
             if self.applied_index() < from {
                 // A timeout is not an error, and results in an empty list.
                 let _ = self.wait_applied(from, wait).await;
             }
-            let end = (self.applied_index() + 1).min(from.saturating_add(most as u64));
+            let end = (self.applied_index() + 1).min(from.saturating_add(max_events as u64));
             self.read_storage(move |store, _| {
                 let lowest = last_purged_index(store)?.map_or(0, |purged| purged + 1);
                 if from < lowest {
-                    return Err(HistoryError::Purged { asked: from, lowest });
+                    return Err(HistoryError::Purged { requested: from, lowest });
                 }
                 read(store, from..end)
             })
@@ -121,7 +126,7 @@ impl Group<Replica> {
         Box::pin(async move {
             let applied = self.applied_index();
             if index > applied {
-                return Err(HistoryError::ToCome { asked: index, applied });
+                return Err(HistoryError::ToCome { requested: index, applied });
             }
             self.read_storage(move |store, snapshots| replay(store, snapshots, index)).await
         })
@@ -137,12 +142,12 @@ fn read(store: &Store, range: Range<u64>) -> Result<Vec<Event>, HistoryError> {
     let events = store.entries(range, READ_BYTES)?.into_iter().map(|entry| {
         let index = entry.log_id.index;
         let term = entry.log_id.leader_id.term;
-        let what = match entry.payload {
+        let content = match entry.payload {
             EntryPayload::Blank => EventPayload::Leads,
             EntryPayload::Normal(payload) => EventPayload::Ops(proto::decode(&payload.0).map_err(io::Error::other)?),
             EntryPayload::Membership(members) => EventPayload::Members(list_members(&members)),
         };
-        Ok::<_, HistoryError>(Event { index, term, what })
+        Ok::<_, HistoryError>(Event { index, term, what: content })
     });
     events.collect()
 }
@@ -155,12 +160,12 @@ fn list_members(members: &types::Membership) -> Vec<(NodeId, String, bool)> {
 /// Restores the latest snapshot at or before `index`, and applies the subsequent entries up to and including `index`.
 fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<HistoricalState, HistoryError> {
     let purged = last_purged_index(store)?;
-    let goes_on = |snapshot: &u64| purged.is_none_or(|purged| *snapshot >= purged);
-    let kept: Vec<u64> = snapshots.last_indexes()?.into_iter().filter(goes_on).collect();
-    let snapshot = kept.iter().copied().filter(|&snapshot| snapshot <= index).max();
+    let reaches_log = |snapshot: &u64| purged.is_none_or(|purged| *snapshot >= purged);
+    let usable: Vec<u64> = snapshots.last_indexes()?.into_iter().filter(reaches_log).collect();
+    let snapshot = usable.iter().copied().filter(|&snapshot| snapshot <= index).max();
     if snapshot.is_none() && purged.is_some() {
-        let lowest = kept.iter().copied().min().unwrap_or(0);
-        return Err(HistoryError::Purged { asked: index, lowest });
+        let lowest = usable.iter().copied().min().unwrap_or(0);
+        return Err(HistoryError::Purged { requested: index, lowest });
     }
     let mut ledger = Replica::new();
     let stopped = |stop: crate::FatalError| io::Error::other(stop.0);

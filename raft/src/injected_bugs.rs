@@ -17,7 +17,7 @@ pub(crate) const SKIP_SYNC: &str = "skip-sync";
 /// Returns whether writes are acknowledged before they are durable.
 pub(crate) fn is_sync_skipped() -> bool {
     static IS_SKIPPED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    *IS_SKIPPED.get_or_init(|| std::env::var(SABOTAGE).is_ok_and(|named| named == SKIP_SYNC))
+    *IS_SKIPPED.get_or_init(|| std::env::var(SABOTAGE).is_ok_and(|bug| bug == SKIP_SYNC))
 }
 
 /// Returns the lease rules without the disabled rule, if any. `rule-a` to `rule-g`, `rule-k` and `rule-u` disable the

@@ -115,8 +115,8 @@ impl LeaderInbox {
     }
 
     pub(crate) async fn propose(&self, ops: Vec<Op>) -> Result<(u64, Vec<Outcome>), ProposeError> {
-        let (answer, outcome) = oneshot::channel();
-        let _ = self.inbox.send(Message::Ops(ops, answer));
+        let (sender, outcome) = oneshot::channel();
+        let _ = self.inbox.send(Message::Ops(ops, sender));
         outcome.await.unwrap_or(Err(ProposeError::Indeterminate))
     }
 }
@@ -178,12 +178,12 @@ impl Leader {
     /// the ledger to apply them.
     ///
     /// # Errors
-    /// Returns an [`ProposeError`] error if the operations were not applied or their outcome is unknown.
+    /// Returns a [`ProposeError`] if the operations were not applied or their outcome is unknown.
     pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             // A node that has left the cluster no longer learns about leader changes.
-            if let Some(why) = self.group.fatal().borrow().clone() {
-                return Err(ProposeError::Stopped(why));
+            if let Some(reason) = self.group.fatal().borrow().clone() {
+                return Err(ProposeError::Stopped(reason));
             }
             let leadership = *self.leader_inbox.leadership.borrow();
             let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
@@ -277,8 +277,8 @@ struct PendingOps {
 
 impl LeaderLoop {
     async fn run(mut self) {
-        while let Some((contacts, asked)) = self.gather().await {
-            self.run_round(contacts, asked).await;
+        while let Some((contacts, proposals)) = self.gather().await {
+            self.run_round(contacts, proposals).await;
         }
     }
 
@@ -364,7 +364,7 @@ impl LeaderLoop {
         let mut plan =
             with_planned_state(&self.group, &self.pipeline, |state| policy.plan(now, stamp, state, contacts));
         self.reassign_shares(now, &mut plan);
-        let asked = append(&mut plan, messages);
+        let pending_ops = append(&mut plan, messages);
         if plan.ops.is_empty() {
             return;
         }
@@ -373,10 +373,10 @@ impl LeaderLoop {
         let payload = proto::encode(&entry);
         if self.pipeline.state().is_some() && payload.len() <= MAX_PAYLOAD_BYTES {
             let finish = |state: &State, applied: &ApplyResult| self.policy.finish(state, plan, applied);
-            self.pipeline.propose(&self.group, (&entry, payload), asked, finish);
+            self.pipeline.propose(&self.group, (&entry, payload), pending_ops, finish);
         } else {
             self.drain_pipeline().await;
-            self.propose((&entry, payload), plan, asked).await;
+            self.propose((&entry, payload), plan, pending_ops).await;
         }
         self.publish_queues();
     }
@@ -404,11 +404,11 @@ impl LeaderLoop {
             return;
         }
         self.owners_due = BootTime(now.0 + OWNER_CHECK_INTERVAL_US);
-        let own = self.group.identity().node_id;
+        let own_id = self.group.identity().node_id;
         // Run one transfer at a time. Otherwise, two successors would take leadership from each other and from the
         // current leader.
         let is_under_way = self.stepping_aside.as_ref().is_some_and(|attempt| !attempt.is_finished());
-        if !is_under_way && self.group.with_machine(|replica| replica.is_leaving(own)) {
+        if !is_under_way && self.group.with_machine(|replica| replica.is_leaving(own_id)) {
             let group = self.group.clone();
             self.stepping_aside = Some(tokio::spawn(async move { group.step_down().await }));
         }
@@ -433,7 +433,7 @@ impl LeaderLoop {
         let mut gathered = PartOutcomes::new(entry.ops.len());
         let mut last = 0;
         for part in entry_split::split(entry.ops.clone(), entry_split::OPS_BYTES_MAX) {
-            let (part, of) = gathered.next(part, entry);
+            let (part, original_indexes) = gathered.next(part, entry);
             let (_, index, applied) = match self.group.propose(proto::encode(&part)).await {
                 // This single operation is too large for any entry. Skip it and continue with the others.
                 Err(error @ ConsensusError::TooLarge { .. }) => {
@@ -446,7 +446,7 @@ impl LeaderLoop {
             if applied.void {
                 return Ok(applied);
             }
-            gathered.record(&part, &of, applied);
+            gathered.record(&part, &original_indexes, applied);
             last = index;
         }
         let at = LogPos { term: entry.proposer_term, index: last };
@@ -454,7 +454,7 @@ impl LeaderLoop {
     }
 
     /// Proposes one entry and waits for its commit.
-    async fn propose(&mut self, (entry, payload): (&Entry, Vec<u8>), plan: Plan, asked: Vec<PendingOps>) {
+    async fn propose(&mut self, (entry, payload): (&Entry, Vec<u8>), plan: Plan, pending_ops: Vec<PendingOps>) {
         let result = self.commit(entry, payload).await;
         let replies = match &result {
             Ok(applied) => self.group.with_machine(|replica| self.policy.finish(replica.state(), plan, applied)),
@@ -463,7 +463,7 @@ impl LeaderLoop {
                 Vec::new()
             }
         };
-        self.respond(result, replies, asked);
+        self.respond(result, replies, pending_ops);
     }
 
     fn complete(&self, completed: CompletedEntry) {
@@ -471,7 +471,7 @@ impl LeaderLoop {
     }
 
     /// Sends the replies of a round, and the outcomes of the operations that were proposed with it.
-    fn respond(&self, result: Result<ApplyResult, ConsensusError>, replies: Vec<Reply>, asked: Vec<PendingOps>) {
+    fn respond(&self, result: Result<ApplyResult, ConsensusError>, replies: Vec<Reply>, pending_ops: Vec<PendingOps>) {
         let own = self.group.identity().node_id;
         // Remote replies go first, so that they travel while this node handles its own.
         let (own, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|reply| reply.who.node.0 == own);
@@ -481,12 +481,12 @@ impl LeaderLoop {
             tracing::warn!(%error, "failed to commit a log entry");
             match error {
                 ConsensusError::NotLeader { leader } => ProposeError::NotLeader { leader },
-                ConsensusError::Stopped(why) => ProposeError::Stopped(why),
+                ConsensusError::Stopped(reason) => ProposeError::Stopped(reason),
                 ConsensusError::Indeterminate => ProposeError::Indeterminate,
                 ConsensusError::TooLarge { .. } => ProposeError::Stopped(error.to_string()),
             }
         });
-        for PendingOps { first, count, answer } in asked {
+        for PendingOps { first, count, answer } in pending_ops {
             let outcomes = result.as_ref().map_err(Clone::clone).and_then(|applied| {
                 let outcomes = applied.outcomes.get(first..first + count).ok_or(ProposeError::Indeterminate)?;
                 Ok((applied.at.index, outcomes.to_vec()))
@@ -515,19 +515,19 @@ fn with_planned_state<T>(group: &Group<Replica>, pipeline: &Pipeline, read: impl
 }
 
 fn append(plan: &mut Plan, messages: Vec<Message>) -> Vec<PendingOps> {
-    let mut asked = Vec::new();
+    let mut pending_ops = Vec::new();
     for message in messages {
-        let Message::Ops(ops, answer) = message else { continue };
-        asked.push(PendingOps { first: plan.ops.len(), count: ops.len(), answer });
+        let Message::Ops(ops, outcome_sender) = message else { continue };
+        pending_ops.push(PendingOps { first: plan.ops.len(), count: ops.len(), answer: outcome_sender });
         plan.ops.extend(ops);
     }
-    asked
+    pending_ops
 }
 
 fn reject(messages: Vec<Message>, error: &ProposeError) {
     for message in messages {
-        if let Message::Ops(_, answer) = message {
-            let _ = answer.send(Err(error.clone()));
+        if let Message::Ops(_, outcome_sender) = message {
+            let _ = outcome_sender.send(Err(error.clone()));
         }
     }
 }

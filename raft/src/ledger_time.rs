@@ -55,7 +55,9 @@ impl LedgerTime {
         // A full disk is reported separately. Without the file, the clock resumes from the log.
         let job = Job::new("clock-file").reported_elsewhere().outlives_stores();
         let state = (Arc::downgrade(&time.0), path, known.unwrap_or_default());
-        jobs.supervise(job, state, |(clock, path, kept), reporter| Box::pin(persist(clock, path, kept, reporter)));
+        jobs.supervise(job, state, |(clock, path, last_saved), reporter| {
+            Box::pin(persist(clock, path, last_saved, reporter))
+        });
         time
     }
 
@@ -69,25 +71,25 @@ impl SavedClock {
     fn load(path: &Path) -> Option<ClockSnapshot> {
         let bytes = std::fs::read(path).ok()?;
         let body = bytes.strip_prefix(&[VERSION])?;
-        let (kept, _): (Self, usize) = bincode::serde::decode_from_slice(body, bincode::config::standard()).ok()?;
-        let is_of_this_boot = !kept.boot_id.is_empty() && kept.boot_id == clock::boot_id();
-        (is_of_this_boot && kept.at.0 <= clock::boot_us()).then_some(kept.learned)
+        let (saved, _): (Self, usize) = bincode::serde::decode_from_slice(body, bincode::config::standard()).ok()?;
+        let is_of_this_boot = !saved.boot_id.is_empty() && saved.boot_id == clock::boot_id();
+        (is_of_this_boot && saved.at.0 <= clock::boot_us()).then_some(saved.learned)
     }
 
     fn save(path: &Path, learned: ClockSnapshot) -> io::Result<()> {
-        let kept = Self { boot_id: clock::boot_id(), at: BootTime(clock::boot_us()), learned };
-        let bytes = bincode::serde::encode_to_vec(&kept, bincode::config::standard()).map_err(io::Error::other)?;
+        let saved = Self { boot_id: clock::boot_id(), at: BootTime(clock::boot_us()), learned };
+        let bytes = bincode::serde::encode_to_vec(&saved, bincode::config::standard()).map_err(io::Error::other)?;
         disk::write_atomic(path, &[&[VERSION], &bytes])
     }
 }
 
 /// Saves the clock whenever it has changed noticeably, until the clock is dropped.
-async fn persist(clock: &Weak<Mutex<LedgerClock>>, path: &Path, kept: &mut ClockSnapshot, reporter: &Reporter) {
+async fn persist(clock: &Weak<Mutex<LedgerClock>>, path: &Path, last_saved: &mut ClockSnapshot, reporter: &Reporter) {
     loop {
         tokio::time::sleep(SAVE_INTERVAL).await;
         let Some(time) = clock.upgrade().map(LedgerTime) else { return };
         let learned = time.with_clock(|clock| clock.snapshot());
-        if learned.term == kept.term && learned.offset_us - kept.offset_us < SAVE_THRESHOLD_US {
+        if learned.term == last_saved.term && learned.offset_us - last_saved.offset_us < SAVE_THRESHOLD_US {
             reporter.success();
             continue;
         }
@@ -95,7 +97,7 @@ async fn persist(clock: &Weak<Mutex<LedgerClock>>, path: &Path, kept: &mut Clock
         let saved = jobs::blocking::run(move || SavedClock::save(&path, learned)).await;
         reporter.report(&saved);
         if saved.is_ok() {
-            *kept = learned;
+            *last_saved = learned;
         }
     }
 }

@@ -139,9 +139,9 @@ impl Collector for MemberGauges {
         self.committed.set(index(now.committed));
         self.applied.set(index(now.applied));
         self.snapshot.set(index(now.snapshot));
-        for ending in self.group.certificates() {
-            let file = ending.key.trim_start_matches("peer.");
-            self.certificates.with_label_values(&[file]).set(i64::try_from(ending.ends).unwrap_or(i64::MAX));
+        for expiry in self.group.certificates() {
+            let file = expiry.key.trim_start_matches("peer.");
+            self.certificates.with_label_values(&[file]).set(i64::try_from(expiry.ends).unwrap_or(i64::MAX));
         }
         // Drop the series of nodes that are no longer members.
         self.clocks.reset();

@@ -50,8 +50,8 @@ impl NodeLocation {
     pub fn from_config(config: &Config) -> Self {
         let node = config.node.id;
         let listen = config.peer.listen.clone();
-        let own = config.members().unwrap_or_default().into_iter().find(|member| member.id == node);
-        Self { data_dir: config.node.data_dir.clone(), node, addr: own.map_or(listen, |member| member.address) }
+        let own_member = config.members().unwrap_or_default().into_iter().find(|member| member.id == node);
+        Self { data_dir: config.node.data_dir.clone(), node, addr: own_member.map_or(listen, |member| member.address) }
     }
 }
 
@@ -130,19 +130,19 @@ impl Dir {
         Ok((applier, last))
     }
 
-    /// Creates a cluster with `place` as its only member and `body` as its state at log position `last`. Returns the
+    /// Creates a cluster with `location` as its only member and `body` as its state at log position `last`. Returns the
     /// new cluster ID.
     async fn create_cluster(
         &self,
-        place: &NodeLocation,
+        location: &NodeLocation,
         last: LogId,
         uuid: [u8; 16],
         body: &[u8],
         before: Option<([u8; 16], ReplacementStatus)>,
     ) -> Result<[u8; 16], StartError> {
-        let at = |error| StartError::io(&place.data_dir, error);
-        let node = Node { addr: place.addr.clone(), store_uuid: uuid };
-        let alone = Membership::new(vec![[place.node].into()], BTreeMap::from([(place.node, node)]));
+        let at = |error| StartError::io(&location.data_dir, error);
+        let node = Node { addr: location.addr.clone(), store_uuid: uuid };
+        let alone = Membership::new(vec![[location.node].into()], BTreeMap::from([(location.node, node)]));
         let alone = alone.map_err(|error| StartError::Consensus(error.to_string()))?;
         let last_membership = StoredMembership::new(Some(last), alone);
         // The snapshot is the commit point. Once it is written, the old log no longer matters. If the process crashes
@@ -150,11 +150,11 @@ impl Dir {
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
         self.snapshots.write(&meta, body).map_err(at)?;
         self.store.purge(&last).await.map_err(at)?;
-        let known = ReplacedClusters::read(&place.data_dir);
-        known.and_then(|known| known.add(&place.data_dir, before.as_slice())).map_err(at)?;
+        let known = ReplacedClusters::read(&location.data_dir);
+        known.and_then(|known| known.add(&location.data_dir, before.as_slice())).map_err(at)?;
         let cluster_id = start::random()?;
-        let identity = Identity { cluster_id, node_id: place.node, store_uuid: uuid };
-        identity.write(&place.data_dir.join(identity::FILE)).map_err(at)?;
+        let identity = Identity { cluster_id, node_id: location.node, store_uuid: uuid };
+        identity.write(&location.data_dir.join(identity::FILE)).map_err(at)?;
         Ok(cluster_id)
     }
 }
@@ -178,9 +178,9 @@ pub fn examine(data_dir: &Path) -> BoxFuture<'_, Result<DiskContents, StartError
     Box::pin(async move {
         let identity = read_identity(data_dir)?;
         let dir = Dir::open(data_dir)?;
-        let remains = disk_contents(&dir, &identity).map_err(|error| corruption_error(data_dir, &error));
+        let contents = disk_contents(&dir, &identity).map_err(|error| corruption_error(data_dir, &error));
         dir.close().await;
-        remains
+        contents
     })
 }
 
@@ -202,67 +202,68 @@ fn disk_contents(dir: &Dir, identity: &Identity) -> io::Result<DiskContents> {
 ///
 /// # Errors
 /// Returns a [`StartError`] if the data cannot be read or rewritten. Calling the function again resumes the recovery.
-pub fn recover(place: &NodeLocation) -> BoxFuture<'_, Result<NewCluster, StartError>> {
+pub fn recover(location: &NodeLocation) -> BoxFuture<'_, Result<NewCluster, StartError>> {
     Box::pin(async move {
-        let identity = read_identity(&place.data_dir)?;
+        let identity = read_identity(&location.data_dir)?;
         let found = identity.node_id;
-        let expected = place.node;
+        let expected = location.node;
         if found != expected {
-            return Err(StartError::OtherNode { path: place.data_dir.clone(), found, expected });
+            return Err(StartError::OtherNode { path: location.data_dir.clone(), found, expected });
         }
-        let dir = Dir::open(&place.data_dir)?;
-        let renewed = recover_dir(&dir, place, &identity).await;
+        let dir = Dir::open(&location.data_dir)?;
+        let recovered = recover_dir(&dir, location, &identity).await;
         dir.close().await;
-        renewed
+        recovered
     })
 }
 
-async fn recover_dir(dir: &Dir, place: &NodeLocation, identity: &Identity) -> Result<NewCluster, StartError> {
-    let (applier, last) = dir.replay().map_err(|error| corruption_error(&place.data_dir, &error))?;
-    let last = last.ok_or_else(|| StartError::NoData { path: place.data_dir.clone() })?;
+async fn recover_dir(dir: &Dir, location: &NodeLocation, identity: &Identity) -> Result<NewCluster, StartError> {
+    let (applier, last) = dir.replay().map_err(|error| corruption_error(&location.data_dir, &error))?;
+    let last = last.ok_or_else(|| StartError::NoData { path: location.data_dir.clone() })?;
     let (body, digest) = applier.with_machine(|machine| (machine.snapshot(), machine.digest().1));
     let before = Some((identity.cluster_id, ReplacementStatus::Now));
-    let cluster_id = dir.create_cluster(place, last, identity.store_uuid, &body, before).await?;
-    Ok(NewCluster { cluster_id, node: place.node, last: (last.leader_id.term, last.index), digest })
+    let cluster_id = dir.create_cluster(location, last, identity.store_uuid, &body, before).await?;
+    Ok(NewCluster { cluster_id, node: location.node, last: (last.leader_id.term, last.index), digest })
 }
 
 /// Creates a data directory for the first node of a new cluster, with the state from a backup.
 ///
-/// If `beside` is true, the old cluster is allowed to keep running.
+/// If `keeps_old_cluster` is true, the old cluster is allowed to keep running.
 ///
 /// # Errors
 /// Returns a [`StartError`] if the directory already contains a node's data, the backup is unusable, or a write fails.
 pub fn restore<'a>(
-    place: &'a NodeLocation,
+    location: &'a NodeLocation,
     backup: &'a Backup,
-    beside: bool,
+    keeps_old_cluster: bool,
 ) -> BoxFuture<'a, Result<NewCluster, StartError>> {
     Box::pin(async move {
-        let at = |error| StartError::io(&place.data_dir, error);
-        if place.data_dir.join(identity::FILE).exists() || place.data_dir.join("raft").exists() {
-            return Err(StartError::NotEmpty { path: place.data_dir.clone() });
+        let at = |error| StartError::io(&location.data_dir, error);
+        if location.data_dir.join(identity::FILE).exists() || location.data_dir.join("raft").exists() {
+            return Err(StartError::NotEmpty { path: location.data_dir.clone() });
         }
         let mut machine = Replica::new();
         let unreadable = |stop: crate::FatalError| StartError::Consensus(stop.0);
         backup.restore_into(&mut machine).map_err(unreadable)?;
         let last =
             backup.snapshot.meta.last_log_id.ok_or_else(|| StartError::Consensus("the backup is empty".into()))?;
-        fs::create_dir_all(&place.data_dir).map_err(at)?;
+        fs::create_dir_all(&location.data_dir).map_err(at)?;
         // The ledger remembers earlier incarnations of this node ID, and treats messages from a lower incarnation as
         // stale.
-        let lives = machine.state().node(LedgerNode(place.node)).map_or(0, ledger::state::NodeRow::start_count);
-        incarnation::set(&place.data_dir, lives).map_err(at)?;
-        let dir = Dir::open(&place.data_dir)?;
+        let start_count =
+            machine.state().node(LedgerNode(location.node)).map_or(0, ledger::state::NodeRow::start_count);
+        incarnation::set(&location.data_dir, start_count).map_err(at)?;
+        let dir = Dir::open(&location.data_dir)?;
         let uuid = start::random()?;
-        let made = async {
+        let created = async {
             dir.store.save_uuid(uuid).await.map_err(at)?;
             // The next term must be higher than the term of the last entry.
-            dir.store.save_vote(&Vote::new(last.leader_id.term, place.node)).await.map_err(at)?;
-            let before = (!beside).then_some((backup.cluster_id, ReplacementStatus::IfSilent));
-            dir.create_cluster(place, last, uuid, &backup.snapshot.snapshot, before).await
+            dir.store.save_vote(&Vote::new(last.leader_id.term, location.node)).await.map_err(at)?;
+            let before = (!keeps_old_cluster).then_some((backup.cluster_id, ReplacementStatus::IfSilent));
+            dir.create_cluster(location, last, uuid, &backup.snapshot.snapshot, before).await
         };
-        let made = made.await;
+        let created = created.await;
         dir.close().await;
-        Ok(NewCluster { cluster_id: made?, node: place.node, last: backup.last(), digest: machine.digest().1 })
+        Ok(NewCluster { cluster_id: created?, node: location.node, last: backup.last(), digest: machine.digest().1 })
     })
 }

@@ -43,22 +43,22 @@ impl ReplacedClusters {
     /// Parses the output of [`Self::text`]. Malformed entries are skipped.
     pub(crate) fn parse(text: &str) -> Self {
         let clusters = text.split([',', '\n']).filter_map(|line| {
-            let (id, over) = line.trim().split_once(' ')?;
-            let over = if over == "now" { ReplacementStatus::Now } else { ReplacementStatus::IfSilent };
-            Some((hex::decode(id).ok()?.try_into().ok()?, over))
+            let (id, status) = line.trim().split_once(' ')?;
+            let status = if status == "now" { ReplacementStatus::Now } else { ReplacementStatus::IfSilent };
+            Some((hex::decode(id).ok()?.try_into().ok()?, status))
         });
         Self(Arc::new(Mutex::new(clusters.collect())))
     }
 
     /// Formats all clusters as a single comma-separated line.
     pub(crate) fn text(&self) -> String {
-        let word = |over| if over == ReplacementStatus::Now { "now" } else { "silent" };
-        let lines = self.all().into_iter().map(|(id, over)| format!("{} {}", hex::encode(id), word(over)));
+        let word = |status| if status == ReplacementStatus::Now { "now" } else { "silent" };
+        let lines = self.all().into_iter().map(|(id, status)| format!("{} {}", hex::encode(id), word(status)));
         lines.collect::<Vec<_>>().join(",")
     }
 
     pub(crate) fn all(&self) -> Vec<([u8; 16], ReplacementStatus)> {
-        self.0.lock().iter().map(|(&id, &over)| (id, over)).collect()
+        self.0.lock().iter().map(|(&id, &status)| (id, status)).collect()
     }
 
     pub(crate) fn contains(&self, cluster: &[u8; 16]) -> bool {

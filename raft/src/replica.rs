@@ -133,7 +133,7 @@ impl Replica {
         self.circuits.clone()
     }
 
-    /// Records the digest at the first entry of each block of `MARK_EVERY` indexes, regardless of where this node
+    /// Records the digest at the first entry of each block of `DIGEST_INTERVAL` indexes, regardless of where this node
     /// started applying the log.
     fn record_digest(&mut self, before: u64) {
         let index = self.state.last_applied().index;
@@ -234,10 +234,10 @@ impl Machine for Replica {
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), FatalError> {
         let damaged = || FatalError::new("failed to decode the cluster state snapshot");
-        let (&mark, rest) = bytes.split_first().ok_or_else(damaged)?;
+        let (&marker, rest) = bytes.split_first().ok_or_else(damaged)?;
         let unknown =
-            || FatalError::new(format!("the snapshot has a format that this release does not support: {mark}"));
-        let form = form::from_marker(mark).ok_or_else(unknown)?;
+            || FatalError::new(format!("the snapshot has a format that this release does not support: {marker}"));
+        let form = form::from_marker(marker).ok_or_else(unknown)?;
         let (digest, encoded) = rest.split_first_chunk::<16>().ok_or_else(damaged)?;
         let decoded =
             form::with_format(form, || bincode::serde::decode_from_slice(encoded, bincode::config::standard()));

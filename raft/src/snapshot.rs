@@ -73,8 +73,8 @@ impl Snapshots {
     /// between that snapshot and the log.
     ///
     /// # Errors
-    /// Returns [`UnusableSnapshot`] if the log was purged beyond the last readable snapshot, or if a file system operation
-    /// fails.
+    /// Returns [`UnusableSnapshot`] if the log was purged beyond the last readable snapshot, or if a file system
+    /// operation fails.
     pub(crate) fn recover(&self, purged: Option<LogId>) -> Result<(), UnusableSnapshot> {
         let mut damage = String::new();
         let mut reached = None;

@@ -13,8 +13,8 @@ pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
     /// A rejected operation is reported as a value in [`ApplyResult`], never as an error.
     ///
     /// # Errors
-    /// Returns [`FatalError`] if this node cannot continue, e.g. because of an unknown event type or a violated invariant.
-    /// The node then leaves the cluster.
+    /// Returns [`FatalError`] if this node cannot continue, e.g. because of an unknown event type or a violated
+    /// invariant. The node then leaves the cluster.
     fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<ApplyResult, FatalError>;
 
     /// Encodes the whole state in its canonical form.

@@ -66,8 +66,8 @@ impl CloseNotice {
     }
 
     /// Waits until the store is closed. Returns `false` on timeout.
-    pub(crate) async fn wait_closed(&self, within: Duration) -> bool {
-        let deadline = clock::boot() + within;
+    pub(crate) async fn wait_closed(&self, timeout: Duration) -> bool {
+        let deadline = clock::boot() + timeout;
         while self.0.strong_count() > 0 {
             if clock::boot() > deadline {
                 return false;

@@ -41,8 +41,8 @@ impl Leader {
     pub fn finalize(&self) -> BoxFuture<'_, Result<u32, FinalizeError>> {
         Box::pin(async move {
             let mut lowest: Option<(u32, u64)> = None;
-            for (member, standing) in self.group().survey().await {
-                let level = standing.ok_or(FinalizeError::Silent(member.id))?.level;
+            for (member, status) in self.group().survey().await {
+                let level = status.ok_or(FinalizeError::Silent(member.id))?.level;
                 lowest = Some(lowest.map_or((level, member.id), |lowest| lowest.min((level, member.id))));
             }
             let now = self.with_state(State::level);

@@ -28,7 +28,7 @@ async fn a_conversation_stays_on_its_account_or_moves_without_signed_reasoning()
     let app = app().pool("m", |pool| pool.set("targets", targets)).start().await.unwrap();
     let user = |text: &str| json!({ "role": "user", "content": text });
     let reasoning = json!({ "type": "thinking", "thinking": "hm", "signature": "EqQB" });
-    let answer = json!({ "role": "assistant", "content": [reasoning, { "type": "text", "text": "hi" }] });
+    let assistant_turn = json!({ "role": "assistant", "content": [reasoning, { "type": "text", "text": "hi" }] });
     let heard =
         |upstream: &Upstream| upstream.calls().last().unwrap().json()["messages"][1]["content"][0]["type"].clone();
 
@@ -38,7 +38,7 @@ async fn a_conversation_stays_on_its_account_or_moves_without_signed_reasoning()
         number += 1;
         assert!(number < 100);
     }
-    let later = json!([user(&format!("hello {number}")), answer, user("go on")]);
+    let later = json!([user(&format!("hello {number}")), assistant_turn, user("go on")]);
     a.set(Reply::status(500));
     assert_eq!(say(&app, &later).await, (200, "c".to_owned()));
     assert_eq!((heard(&a), heard(&c)), (json!("thinking"), json!("thinking")));

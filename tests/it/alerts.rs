@@ -16,28 +16,28 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.heartbeat_url", heart.url()).start().await.unwrap();
     tokio::time::timeout(PATIENCE, heart.wait_calls(1)).await.expect("a heartbeat soon after the start");
     assert_eq!(gateway(&app.client, "circuit open m").await.0, 0);
-    let told = |call: usize| {
+    let nth_alert = |call: usize| {
         let hook = hook.clone();
         async move {
             let calls = tokio::time::timeout(Duration::from_secs(60), hook.wait_calls(call + 1)).await.unwrap();
             serde_json::from_slice::<Value>(&calls[call].body).unwrap()
         }
     };
-    let began = told(0).await;
-    assert_eq!(told(1).await, began);
+    let firing = nth_alert(0).await;
+    assert_eq!(nth_alert(1).await, firing);
     assert_eq!(
-        (&began["type"], &began["state"], &began["severity"]),
+        (&firing["type"], &firing["state"], &firing["severity"]),
         (&json!("finding"), &json!("began"), &json!("critical")),
-        "{began}"
+        "{firing}"
     );
-    assert!(began["next"].as_str().unwrap().contains("gateway model circuit close"), "{began}");
+    assert!(firing["next"].as_str().unwrap().contains("gateway model circuit close"), "{firing}");
     assert_eq!(gateway(&app.client, "circuit close m").await.0, 0);
-    let over = told(2).await;
-    assert_eq!((&over["id"], &over["state"]), (&began["id"], &json!("over")), "{over}");
+    let resolved = nth_alert(2).await;
+    assert_eq!((&resolved["id"], &resolved["state"]), (&firing["id"], &json!("over")), "{resolved}");
     // The command tests both the alert URL and the heartbeat URL.
     let (code, shown) = gateway(&app.client, "alerts test").await;
     assert_eq!((code, shown.as_str()), (0, "alerts: delivered\nheartbeat: delivered\n"));
-    assert_eq!(told(3).await["type"], "test");
+    assert_eq!(nth_alert(3).await["type"], "test");
 }
 
 #[tokio::test]

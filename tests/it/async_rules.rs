@@ -66,9 +66,9 @@ fn server_code() -> Vec<(String, String)> {
     let is_server = |path: &str| SERVERS.iter().any(|folder| path.starts_with(folder)) && !path.contains("/bin/");
     let servers = files(&[".rs"]).into_iter().filter(|(path, _)| is_server(path) && !is_test(path));
     let code = |text: &str| {
-        let own = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let non_test_code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let is_code = |line: &&str| !["//", "use "].iter().any(|start| line.trim_start().starts_with(start));
-        own.lines().filter(is_code).collect::<Vec<_>>().join("\n")
+        non_test_code.lines().filter(is_code).collect::<Vec<_>>().join("\n")
     };
     servers.map(|(path, text)| (path, code(&text))).collect()
 }

@@ -20,10 +20,10 @@ async fn a_batch_that_cannot_be_finalized_is_reported_until_it_completes() {
 
     let batch = create(&app.client, &lines(2)).await;
     let finding = says_first(&app.gateway, "job_failing").await;
-    let what = finding["what"].as_str().unwrap();
+    let description = finding["what"].as_str().unwrap();
     let id = batch.rsplit('/').next().unwrap();
     for part in ["`batch-finalization`", id, "the table is broken", "Last success: none"] {
-        assert!(what.contains(part), "{what}");
+        assert!(description.contains(part), "{description}");
     }
     let log = app.gateway.log();
     assert!(log.lines().any(|line| line.contains("WARN") && line.contains("the table is broken")), "{log}");

@@ -52,17 +52,17 @@ async fn a_cluster_is_restored_from_its_backup_alone_with_keys_prices_and_rules(
     let at = dir.path().join("restored.toml");
     std::fs::write(&at, config.to_toml()).unwrap();
     let args = [file.as_str(), "--config", at.to_str().unwrap()];
-    let ran = restore(&args).await;
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-    let restored: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let output = restore(&args).await;
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&restored["database"]["rows"]["prices"], &restored["node_id"]), (&json!(1), &json!(1)));
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     let client = GatewayClient::new(&node.base_url(), client.key(), &node.admin_key().unwrap());
     until(async || client.chat(&sized("m", "x", 30)).await.unwrap().status == 200).await;
     // Usage from before the backup is restored. The request made after the backup is not counted.
     assert_eq!(remaining(&client.chat(&sized("m", "x", 30)).await.unwrap()), left - used);
-    let refused = client.chat(&chat_body("m", CARD, 20)).await.unwrap();
-    assert_eq!(refused.error_code(), "firewall_blocked", "{}", refused.json());
+    let rejected = client.chat(&chat_body("m", CARD, 20)).await.unwrap();
+    assert_eq!(rejected.error_code(), "firewall_blocked", "{}", rejected.json());
     let prices = client.admin(Method::GET, "/prices", None).await.unwrap().1;
     assert_eq!(prices["prices"][0]["model"], "m", "{prices}");
     // Restoring again into a database that already contains keys keeps those keys.
@@ -75,9 +75,9 @@ async fn one_command_verifies_a_backup_without_side_effects() {
     let dir = tempfile::tempdir().unwrap();
     let (app, client, file) = backed_up(dir.path()).await;
     let before = app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"].clone();
-    let ran = restore(&[&file, "--try"]).await;
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-    let trial: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let output = restore(&[&file, "--try"]).await;
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    let trial: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&trial["rows"]["api_keys"], &trial["firewall_rules"]), (&json!(2), &json!(1)), "{trial}");
     assert_eq!((&trial["firewall_in_force"], &trial["models"]), (&json!(true), &json!(1)), "{trial}");
     assert_eq!(app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"], before);
@@ -85,6 +85,6 @@ async fn one_command_verifies_a_backup_without_side_effects() {
     // A truncated backup is rejected with an explanation.
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&file, &bytes[..bytes.len() - 9]).unwrap();
-    let refused = restore(&[&file, "--try"]).await;
-    assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
+    let rejected = restore(&[&file, "--try"]).await;
+    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
 }

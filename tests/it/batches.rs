@@ -61,23 +61,23 @@ pub(crate) async fn create(client: &GatewayClient, content: &str) -> String {
     address(&create_with(client, content, "24h", &[]).await)
 }
 
-fn address(made: &ChatReply) -> String {
-    assert_eq!(made.status, 200, "{}", made.json());
-    format!("/v1/batches/{}", made.json()["id"].as_str().unwrap())
+fn address(created: &ChatReply) -> String {
+    assert_eq!(created.status, 200, "{}", created.json());
+    format!("/v1/batches/{}", created.json()["id"].as_str().unwrap())
 }
 
-/// Waits until the batch satisfies `is_so`, and returns the batch.
-async fn when(client: &GatewayClient, batch: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-    let began = tokio::time::Instant::now();
+/// Waits until the batch satisfies `condition`, and returns the batch.
+async fn when(client: &GatewayClient, batch: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    let started = tokio::time::Instant::now();
     let mut shown = Value::Null;
-    while began.elapsed() < 2 * PATIENCE {
+    while started.elapsed() < 2 * PATIENCE {
         shown = call(client, Method::GET, batch).await.json();
-        if is_so(&shown) {
+        if condition(&shown) {
             return shown;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("it never came to be so: {shown}");
+    panic!("timed out waiting for the batch: {shown}");
 }
 
 /// Waits until exactly `count` batch lines in the gateway's database satisfy the SQL `condition`.
@@ -138,16 +138,16 @@ async fn each_line_gets_a_response_or_error_and_is_charged_to_its_batchs_session
         ..support::Rule::match_all(Reply::status(500))
     };
     let app = app().pool("m", |pool| pool.concurrent(4)).script(script.rule(once)).start().await.unwrap();
-    let made = create_with(&app.client, &lines(40), "24h", &[("x-tokligence-tag", "evals")]).await;
-    let batch = ended(&app.client, &address(&made)).await;
+    let created = create_with(&app.client, &lines(40), "24h", &[("x-tokligence-tag", "evals")]).await;
+    let batch = ended(&app.client, &address(&created)).await;
     assert_eq!((&batch["status"], &batch["usage"]["output_tokens"]), (&json!("completed"), &json!(39 * 5)), "{batch}");
-    let [answers, errors] = results(&app.client, &batch).await;
+    let [responses, errors] = results(&app.client, &batch).await;
     assert_eq!(
         (&errors[0]["custom_id"], &errors[0]["response"]["status_code"], errors.len()),
         (&json!("l1"), &json!(400), 1)
     );
-    assert_eq!(answers[1]["custom_id"], "l2", "it was tried again, and stands at its place");
-    assert_eq!(answers[1]["response"]["body"]["object"], "chat.completion");
+    assert_eq!(responses[1]["custom_id"], "l2", "the line is retried and keeps its position");
+    assert_eq!(responses[1]["response"]["body"]["object"], "chat.completion");
     assert!(app.upstream.stats().peak_in_flight <= 4);
     let session = batch["tokligence"]["session_id"].as_str().unwrap();
     for row in usage_rows(&app.client, 42).await {
@@ -169,9 +169,9 @@ async fn lines_can_use_embeddings_and_other_endpoints_that_their_key_allows() {
             let wanted = json!({ "input_file_id": file, "endpoint": endpoint });
             client.send(client.request(Method::POST, "/v1/batches").json(&wanted)).await.unwrap()
         };
-        let [answers, errors] =
+        let [responses, errors] =
             results(&app.client, &ended(&app.client, &address(&make(&app.client).await)).await).await;
-        assert!(errors.is_empty() && answers[0]["response"]["body"]["data"].is_array(), "{errors:?}");
+        assert!(errors.is_empty() && responses[0]["response"]["body"]["data"].is_array(), "{errors:?}");
         assert_eq!(make(&of_chats).await.status, 403);
     }
 }
@@ -188,10 +188,10 @@ async fn files_and_batches_are_private_and_a_deleted_file_is_removed_from_disk()
     assert!(call(&app.client, Method::GET, &format!("{input}/content")).await.body == content);
 
     let other = client_with(&app, json!({ "name": "other" })).await;
-    let own = format!("/v1/batches/{}", batch["id"].as_str().unwrap());
+    let own_path = format!("/v1/batches/{}", batch["id"].as_str().unwrap());
     for (method, path) in [
-        (Method::GET, own.clone()),
-        (Method::POST, format!("{own}/cancel")),
+        (Method::GET, own_path.clone()),
+        (Method::POST, format!("{own_path}/cancel")),
         (Method::GET, format!("{output}/content")),
         (Method::DELETE, input.clone()),
     ] {
@@ -205,7 +205,10 @@ async fn files_and_batches_are_private_and_a_deleted_file_is_removed_from_disk()
     assert_eq!(other.send(other.request(Method::POST, "/v1/batches").json(&wanted)).await.unwrap().status, 404);
 
     let folder = app.gateway.data_dir().join("files").join(&input["/v1/files/file-".len()..]);
-    assert!(!String::from_utf8_lossy(&std::fs::read(folder.join("1")).unwrap()).contains("messages"), "it is sealed");
+    assert!(
+        !String::from_utf8_lossy(&std::fs::read(folder.join("1")).unwrap()).contains("messages"),
+        "the file is encrypted"
+    );
     assert_eq!(call(&app.client, Method::DELETE, &input).await.json()["deleted"], true);
     assert_eq!(call(&app.client, Method::GET, &input).await.status, 404);
     until(async || !folder.exists()).await;
@@ -216,11 +219,11 @@ async fn end_users_of_one_key_see_and_pay_for_only_their_own_batches() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "chat", "people_by": "x-person" })).await;
     let wanted = json!({ "requests": [{ "custom_id": "a", "params": sized("m", "x", 50) }] });
-    let request = |method, path: &str, person| client.request(method, path).header("x-person", person);
-    let made = client.send(request(Method::POST, "/v1/messages/batches", "ann").json(&wanted)).await.unwrap().json();
-    let path = format!("/v1/messages/batches/{}", made["id"].as_str().unwrap());
-    for (person, status) in [("ann", 200), ("bob", 404)] {
-        assert_eq!(client.send(request(Method::GET, &path, person)).await.unwrap().status, status);
+    let request = |method, path: &str, end_user| client.request(method, path).header("x-person", end_user);
+    let created = client.send(request(Method::POST, "/v1/messages/batches", "ann").json(&wanted)).await.unwrap().json();
+    let path = format!("/v1/messages/batches/{}", created["id"].as_str().unwrap());
+    for (end_user, status) in [("ann", 200), ("bob", 404)] {
+        assert_eq!(client.send(request(Method::GET, &path, end_user)).await.unwrap().status, status);
     }
     assert!(usage_rows(&app.client, 1).await[0]["user_id"].is_string());
     assert_eq!(app.upstream.calls()[0].header("x-person"), None);
@@ -229,8 +232,8 @@ async fn end_users_of_one_key_see_and_pay_for_only_their_own_batches() {
 #[tokio::test]
 async fn invalid_or_oversized_input_is_rejected_before_any_line_runs() {
     let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 5).start().await.unwrap();
-    let wrong = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
-    let batch = create_with(&app.client, &wrong, "24h", &[]).await.json();
+    let invalid_input = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
+    let batch = create_with(&app.client, &invalid_input, "24h", &[]).await.json();
     let problems: Vec<_> = batch["errors"]["data"]
         .as_array()
         .unwrap()
@@ -265,7 +268,7 @@ async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     // other requests.
     let forecast = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
     assert_eq!(forecast["tokligence"]["forecast"]["past_weeks"], 0);
-    let people: Vec<_> = (0..5).map(|_| begin_at(&app.client, 9, sized("m", "person", 50))).collect();
+    let interactive: Vec<_> = (0..5).map(|_| begin_at(&app.client, 9, sized("m", "person", 50))).collect();
     crate::rig::waiting(&app.client, 5).await;
     for arrived in 3..=8 {
         app.upstream.release(1);
@@ -273,7 +276,7 @@ async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     }
     assert_eq!(served(&app.upstream)[2..7], ["person"; 5]);
     app.upstream.open();
-    assert!(crate::rig::replies(people).await.iter().all(|reply| reply.status == 200));
+    assert!(crate::rig::replies(interactive).await.iter().all(|reply| reply.status == 200));
     assert_eq!(ended(&app.client, &batch).await["request_counts"]["completed"], 30);
 }
 
@@ -311,8 +314,8 @@ async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran
         wait_for_release(&app, 2).await;
         app.upstream.open();
         let batch = ended(&app.client, &batch).await;
-        let [answers, errors] = results(&app.client, &batch).await;
-        assert_eq!((&batch["status"], answers.len(), app.upstream.stats().requests), (&json!(status), 2, 2));
+        let [responses, errors] = results(&app.client, &batch).await;
+        assert_eq!((&batch["status"], responses.len(), app.upstream.stats().requests), (&json!(status), 2, 2));
         assert!(errors.iter().all(|error| error["error"]["code"] == code && error["response"].is_null()));
         assert!(batch[format!("{status}_at")].is_u64());
     }

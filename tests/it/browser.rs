@@ -40,18 +40,18 @@ impl Browser {
             vec!["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars"];
         args.extend(is_dark.then_some("--blink-settings=preferredColorScheme=0"));
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": args } } } });
-        let made = browser.ask(Method::POST, "/session", wanted).await.unwrap();
-        browser.session = format!("{}/session/{}", browser.session, made["sessionId"].as_str().unwrap());
+        let created = browser.ask(Method::POST, "/session", wanted).await.unwrap();
+        browser.session = format!("{}/session/{}", browser.session, created["sessionId"].as_str().unwrap());
         browser
     }
 
     async fn ask(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
-        let asked = self.client.request(method.clone(), format!("{}{path}", self.session)).timeout(PATIENCE);
-        let asked = if method == Method::POST { asked.json(&body) } else { asked };
-        let answer = asked.send().await.map_err(|error| error.to_string())?;
-        let is_done = answer.status().is_success();
-        let value = answer.json::<Value>().await.map_err(|error| error.to_string())?["value"].take();
-        if is_done { Ok(value) } else { Err(value["message"].to_string()) }
+        let request = self.client.request(method.clone(), format!("{}{path}", self.session)).timeout(PATIENCE);
+        let request = if method == Method::POST { request.json(&body) } else { request };
+        let response = request.send().await.map_err(|error| error.to_string())?;
+        let is_success = response.status().is_success();
+        let value = response.json::<Value>().await.map_err(|error| error.to_string())?["value"].take();
+        if is_success { Ok(value) } else { Err(value["message"].to_string()) }
     }
 
     pub(crate) async fn open(&self, url: &str) {
@@ -64,10 +64,10 @@ impl Browser {
 
     /// Waits for the element at the XPath `path` to exist, and returns its reference.
     async fn element(&self, path: &str) -> String {
-        let asked = json!({ "using": "xpath", "value": path });
+        let locator = json!({ "using": "xpath", "value": path });
         let look = async {
             loop {
-                match self.ask(Method::POST, "/element", asked.clone()).await {
+                match self.ask(Method::POST, "/element", locator.clone()).await {
                     Ok(found) => return found[ELEMENT].as_str().unwrap().to_owned(),
                     Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 }

@@ -52,8 +52,8 @@ async fn reports_run_serially_and_block_no_other_requests() {
         let postgres = postgres.clone();
         move || postgres.sql("gateway", "BEGIN; LOCK TABLE usage_entries, usage_groups; SELECT pg_sleep(120)")
     });
-    let count = |what: &str| {
-        let query = format!("SELECT count(*) FROM pg_stat_activity WHERE {what}");
+    let count = |condition: &str| {
+        let query = format!("SELECT count(*) FROM pg_stat_activity WHERE {condition}");
         postgres.sql("postgres", &query).unwrap().parse::<usize>().unwrap()
     };
     until(async || count("wait_event = 'PgSleep'") == 1).await;
@@ -78,8 +78,8 @@ async fn reports_run_serially_and_block_no_other_requests() {
         .unwrap();
     assert!(held.await.unwrap().is_err(), "it was cut off");
     for report in reports {
-        let (status, said) = report.await.unwrap();
-        assert_eq!(status, 200, "{said}");
+        let (status, body) = report.await.unwrap();
+        assert_eq!(status, 200, "{body}");
     }
 }
 
@@ -94,9 +94,9 @@ async fn data_acknowledged_as_stored_is_stored() {
     // The response is what pushes the size over the limit, so the outcome is not known when the request starts.
     for (input, is_kept) in [(1_000, true), (3_900, false), (5_000, false)] {
         let body = json!({"model": "m", "input": "x".repeat(input)});
-        let said = respond(&app.client, &body).await.json();
-        assert_eq!(said["store"], is_kept, "{input}: {said}");
-        let next = json!({"model": "m", "input": "more", "previous_response_id": said["id"]});
+        let response = respond(&app.client, &body).await.json();
+        assert_eq!(response["store"], is_kept, "{input}: {response}");
+        let next = json!({"model": "m", "input": "more", "previous_response_id": response["id"]});
         assert_eq!(respond(&app.client, &next).await.status, if is_kept { 200 } else { 400 }, "{input}");
         let stream = json!({"model": "m", "input": "x".repeat(input), "stream": true});
         let events = support::sse::SseParser::default().feed(&respond(&app.client, &stream).await.body);
@@ -123,19 +123,19 @@ async fn an_oversized_conversation_gets_an_actionable_error() {
     postgres.sql("gateway", go_on).unwrap();
     let next = |previous: &str, store: bool, input: usize| json!({"model": "m", "input": "x".repeat(input), "previous_response_id": previous, "store": store});
     assert_eq!(respond(&app.client, &next("resp_1999", true, 1)).await.status, 200);
-    let refused = respond(&app.client, &next("resp_2000", true, 1)).await;
-    let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert_eq!((refused.status, &refused.json()["error"]["param"]), (400, &json!("previous_response_id")));
+    let rejected = respond(&app.client, &next("resp_2000", true, 1)).await;
+    let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
+    assert_eq!((rejected.status, &rejected.json()["error"]["param"]), (400, &json!("previous_response_id")));
     assert!(message.contains("2000 stored responses") && message.contains("Start a new conversation"), "{message}");
     assert_eq!(respond(&app.client, &next("resp_2000", false, 1)).await.status, 200);
     // Each turn is within the limit, but the whole conversation is not.
     let long = respond(&app.client, &next(first["id"].as_str().unwrap(), true, 150_000)).await.json();
-    let refused = respond(&app.client, &next(long["id"].as_str().unwrap(), true, 100_000)).await;
-    let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
+    let rejected = respond(&app.client, &next(long["id"].as_str().unwrap(), true, 100_000)).await;
+    let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
     assert!(
-        refused.status == 400 && message.contains("exceeds the limit of 200,000 bytes"),
+        rejected.status == 400 && message.contains("exceeds the limit of 200,000 bytes"),
         "{} {message}",
-        refused.status
+        rejected.status
     );
 }
 
@@ -148,21 +148,21 @@ async fn idempotent_responses_stay_within_their_size_limit_and_the_newest_are_ke
         app.client.chat_with(&chat_body("m", "hello", 20), &[("idempotency-key", &key)]).await.unwrap()
     };
     // A response occupies one 4 KiB block, and a key that is the only user of the store gets half of the space.
-    let room = 128;
+    let capacity = 128;
     let more = 12;
-    for number in 0..room + more {
+    for number in 0..capacity + more {
         assert_eq!(ask(number).await.status, 200);
     }
     let files = || {
         let hours = app.gateway.data_dir().join("answers").read_dir().unwrap();
         hours.map(|hour| hour.unwrap().path().read_dir().unwrap().count()).sum::<usize>()
     };
-    assert_eq!(files(), room);
-    for number in [more, room + more - 1] {
+    assert_eq!(files(), capacity);
+    for number in [more, capacity + more - 1] {
         assert_ne!(ask(number).await.header("x-tokligence-replay-of"), "", "{number}");
     }
     // A request whose response was evicted is not run again, because it was already charged.
     let gone = ask(more - 1).await;
     assert_eq!((gone.status, gone.error_code().as_str()), (409, "idempotency_outcome_unknown"));
-    assert_eq!(app.upstream.stats().requests, (room + more) as u64);
+    assert_eq!(app.upstream.stats().requests, (capacity + more) as u64);
 }

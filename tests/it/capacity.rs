@@ -72,10 +72,10 @@ fn assert_too_long(reply: &ChatReply) {
 async fn p0_cap_003_a_prompt_over_the_context_limit_is_rejected() {
     let app = app().pool("m", |pool| pool.context(128_000)).start().await.unwrap();
     assert_eq!(app.client.chat(&long("m", 100_000)).await.unwrap().status, 200);
-    let refused = app.client.chat(&long("m", 150_000)).await.unwrap();
-    assert_too_long(&refused);
-    let said = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert!(said.contains("128000") && said.contains("151012"), "{said}");
+    let rejected = app.client.chat(&long("m", 150_000)).await.unwrap();
+    assert_too_long(&rejected);
+    let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
+    assert!(message.contains("128000") && message.contains("151012"), "{message}");
     assert_eq!(app.upstream.stats().requests, 1);
     // The input fits in the context but the requested output does not. Agents request the longest output that any model
     // supports.
@@ -165,8 +165,8 @@ async fn a_raised_limit_admits_queued_requests_and_a_lowered_one_applies_from_th
 #[tokio::test]
 async fn limits_can_be_set_only_on_a_configured_pool() {
     let app = app().pool("gpt-4", |pool| pool.concurrent(1)).start().await.unwrap();
-    let refused = app.client.set_pool("gtp-4", &json!({"concurrent": 4})).await.unwrap_err().to_string();
-    assert!(refused.contains("404") && refused.contains(r#"Did you mean \"gpt-4\"?"#), "{refused}");
+    let rejected = app.client.set_pool("gtp-4", &json!({"concurrent": 4})).await.unwrap_err().to_string();
+    assert!(rejected.contains("404") && rejected.contains(r#"Did you mean \"gpt-4\"?"#), "{rejected}");
     let listed = app.client.admin(reqwest::Method::GET, "/pools", None).await.unwrap().1;
     let names: Vec<_> = listed["pools"].as_array().unwrap().iter().map(|pool| pool["model"].clone()).collect();
     assert!(names.contains(&json!("gpt-4")) && !names.contains(&json!("gtp-4")), "{names:?}");

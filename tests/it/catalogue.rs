@@ -51,13 +51,16 @@ async fn a_client_that_honors_retry_after_on_a_full_queue_is_served() {
     app.upstream.wait_in_flight(1).await;
     pending.extend((0..4).map(|number| begin(&app.client, sized("m", &format!("{number}"), 100), &[])));
     waiting(&app.client, 4).await;
-    let refused = app.client.chat(&sized("m", "refused", 100)).await.unwrap();
-    let began_us = clock::boot_us();
-    assert_told_to_wait(&refused);
-    let told = Duration::from_millis(refused.header("retry-after-ms").parse().unwrap());
-    assert!((2 * EACH..=8 * EACH).contains(&told), "one runs and four wait, of {EACH:?} each: told {told:?}");
+    let rejected = app.client.chat(&sized("m", "refused", 100)).await.unwrap();
+    let started_us = clock::boot_us();
+    assert_told_to_wait(&rejected);
+    let retry_after = Duration::from_millis(rejected.header("retry-after-ms").parse().unwrap());
+    assert!(
+        (2 * EACH..=8 * EACH).contains(&retry_after),
+        "one runs and four wait, of {EACH:?} each: told {retry_after:?}"
+    );
     // Wait for the advertised retry delay.
-    tokio::time::sleep(told.saturating_sub(clock::elapsed_since(began_us))).await;
+    tokio::time::sleep(retry_after.saturating_sub(clock::elapsed_since(started_us))).await;
     let back = app.client.chat(&sized("m", "back", 100)).await.unwrap();
     assert_eq!(back.status, 200, "{}", back.json());
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));

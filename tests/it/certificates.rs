@@ -66,8 +66,8 @@ fn kept(cluster: &Cluster) -> PathBuf {
 /// Runs `config/cluster/certificates.sh renew`.
 fn renew(dir: &Path, nodes: &[&str]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/cluster/certificates.sh");
-    let ran = Command::new("sh").arg(script).arg("renew").arg(dir).args(nodes).output().unwrap();
-    assert!(ran.status.success(), "{}", said(&ran));
+    let output = Command::new("sh").arg(script).arg("renew").arg(dir).args(nodes).output().unwrap();
+    assert!(output.status.success(), "{}", said(&output));
 }
 
 /// Copies a node's certificate and key to the node's TLS directory.
@@ -146,11 +146,11 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
         if node == 1 {
             // The private key arrives later than the certificate, after more than three checks of the files.
             std::fs::copy(dir.join("node-1.pem"), &files.cert).unwrap();
-            let refusals = || cluster.nodes[0].log().matches("the new certificates are invalid").count();
-            until(async || refusals() > 0).await;
+            let rejections = || cluster.nodes[0].log().matches("the new certificates are invalid").count();
+            until(async || rejections() > 0).await;
             // Check that the error is not logged again.
             tokio::time::sleep(Duration::from_millis(1_500)).await;
-            assert_eq!(refusals(), 1, "{}", cluster.nodes[0].log());
+            assert_eq!(rejections(), 1, "{}", cluster.nodes[0].log());
             assert!(ends_within(client, MONTH).await, "the previous certificate is still in use");
         }
         copy(&cluster, &dir, node);
@@ -182,11 +182,11 @@ async fn one_command_recovers_a_cluster_whose_certificates_have_all_expired() {
     let is_lost = async |at: usize| gateway(&cluster.nodes[at], &["cluster", "status"]).await.status.code() == Some(5);
     until(async || is_lost(0).await && is_lost(1).await && is_lost(2).await).await;
     (1..=3).for_each(|node| cluster.isolate(node, false));
-    let says = |log: &str| {
+    let reports_expiry = |log: &str| {
         log.contains("failed to connect to node 2")
             && log.contains("the certificate in the peer's `peer.cert` expired on 2")
     };
-    until(async || says(&cluster.nodes[0].log())).await;
+    until(async || reports_expiry(&cluster.nodes[0].log())).await;
     assert!(is_lost(0).await, "the nodes do not trust each other");
     let status = said(&gateway(&cluster.nodes[0], &["cluster", "status"]).await);
     assert!(status.contains("Node 2: the certificate in the peer's `peer.cert` expired on"), "{status}");
@@ -198,9 +198,9 @@ async fn one_command_recovers_a_cluster_whose_certificates_have_all_expired() {
     let dir = kept(&cluster);
     renew(&dir, &[]);
     (1..=3).for_each(|node| copy(&cluster, &dir, node));
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     until(async || all_answer(&cluster).await).await;
-    assert!(clock::elapsed_since(began_us) < PATIENCE);
+    assert!(clock::elapsed_since(started_us) < PATIENCE);
     for client in &cluster.clients {
         until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 200).await;
     }

@@ -30,8 +30,9 @@ async fn three(open_ms: i64) -> Cluster {
 /// Waits until a node reports `state` for the circuit breaker of `target`.
 async fn stands(client: &GatewayClient, target: &str, state: f64) {
     let labels = [("provider", target)];
-    let is_so = |metrics: &support::Metrics| metrics.get("tokligence_circuit_breaker_state", &labels) == Some(state);
-    client.metrics_until(PATIENCE, is_so).await.unwrap();
+    let condition =
+        |metrics: &support::Metrics| metrics.get("tokligence_circuit_breaker_state", &labels) == Some(state);
+    client.metrics_until(PATIENCE, condition).await.unwrap();
 }
 
 async fn everywhere(cluster: &Cluster, state: f64) {
@@ -58,11 +59,11 @@ async fn until_probed(cluster: &Cluster, calls: u64) -> Pending {
 async fn ask_for_probe(cluster: &Cluster, calls: u64) -> Pending {
     loop {
         for client in &cluster.clients {
-            let mut asked = begin(client, hello(), &[]);
+            let mut pending = begin(client, hello(), &[]);
             tokio::select! {
                 biased;
-                _ = cluster.upstream.wait_arrived(calls) => return asked,
-                reply = &mut asked => assert_eq!(reply.unwrap().error_code(), "circuit_open"),
+                _ = cluster.upstream.wait_arrived(calls) => return pending,
+                reply = &mut pending => assert_eq!(reply.unwrap().error_code(), "circuit_open"),
             }
         }
     }
@@ -184,8 +185,8 @@ async fn concurrent_requests_for_one_probe_all_get_responses() {
     app.upstream.set(Reply::status(500));
     let probed = async {
         while app.upstream.stats().requests < 10 {
-            let asked = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
-            assert!(replies(asked).await.iter().all(|reply| [500, 503].contains(&reply.status)));
+            let pending = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
+            assert!(replies(pending).await.iter().all(|reply| [500, 503].contains(&reply.status)));
         }
     };
     tokio::time::timeout(PATIENCE, probed).await.unwrap();
@@ -202,12 +203,12 @@ async fn a_response_or_rejection_between_failures_keeps_the_circuit_closed() {
         // Send the next request only after the ledger has recorded this outcome.
         let failed = status >= 500;
         let known = async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1;
-        let heard = async {
+        let recorded = async {
             while (known().await["failures"] != 0) != failed {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, heard).await.unwrap();
+        tokio::time::timeout(PATIENCE, recorded).await.unwrap();
     }
     assert_eq!(app.upstream.stats().requests, 9);
     stands(&app.client, "m", CLOSED).await;
@@ -226,14 +227,14 @@ async fn an_operator_opens_and_closes_a_circuit_manually() {
     let app = app().pool("m", |pool| pool.concurrent(4)).script(Reply::tokens(1)).start().await.unwrap();
     let (code, shown) = gateway(&app.client, "circuit open m").await;
     assert!(code == 0 && shown.contains("open (manual)"), "{code}: {shown}");
-    let refused = app.client.chat(&hello()).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (503, "circuit_open"));
+    let rejected = app.client.chat(&hello()).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (503, "circuit_open"));
     let (code, shown) = gateway(&app.client, "circuit list --output json").await;
     let listed: Json = serde_json::from_str(&shown).unwrap();
     assert_eq!((code, &listed["circuits"][0]["state"]), (0, &json!("open")), "{shown}");
     assert_eq!(gateway(&app.client, "circuit close m").await.0, 0);
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
     assert_eq!(app.upstream.stats().requests, 1);
-    let (code, told) = gateway(&app.client, "circuit show nobody").await;
-    assert!(code == 1 && told.contains("not found"), "{code}: {told}");
+    let (code, output) = gateway(&app.client, "circuit show nobody").await;
+    assert!(code == 1 && output.contains("not found"), "{code}: {output}");
 }

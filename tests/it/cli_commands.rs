@@ -24,9 +24,9 @@ async fn status_summarizes_the_cluster_its_models_and_its_issues() {
     let text = said(&gateway(&app.gateway, &["status"]).await);
     assert!(text.contains("healthy (1 of 1 node up") && text.contains("`gateway doctor`"), "{text}");
 
-    let wrong = run(&["status", "--endpoint", &app.gateway.base_url(), "--admin-key", "wrong"]).await;
-    assert_eq!(wrong.status.code(), Some(7));
-    assert!(said(&wrong).contains("rejected the key as invalid"), "{}", said(&wrong));
+    let with_wrong_key = run(&["status", "--endpoint", &app.gateway.base_url(), "--admin-key", "wrong"]).await;
+    assert_eq!(with_wrong_key.status.code(), Some(7));
+    assert!(said(&with_wrong_key).contains("rejected the key as invalid"), "{}", said(&with_wrong_key));
 }
 
 #[tokio::test]

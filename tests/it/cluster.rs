@@ -34,9 +34,9 @@ async fn send(cluster: &Cluster, count: usize) -> u64 {
     futures_util::future::join_all(senders).await.into_iter().sum()
 }
 
-/// Returns the maximum number of requests that a limit of 60 RPM with a burst of 60 can admit since `began_us`.
-fn most(began_us: u64) -> u64 {
-    BURST + clock::elapsed_since(began_us).as_secs() + 1
+/// Returns the maximum number of requests that a limit of 60 RPM with a burst of 60 can admit since `started_us`.
+fn most(started_us: u64) -> u64 {
+    BURST + clock::elapsed_since(started_us).as_secs() + 1
 }
 
 async fn nothing_is_out(cluster: &Cluster) {
@@ -51,13 +51,13 @@ async fn nothing_is_out(cluster: &Cluster) {
 #[tokio::test]
 async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
     let cluster = three().start().await.unwrap();
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let served = send(&cluster, 300).await;
     let passed = cluster.upstream.stats().requests;
-    let seconds = clock::elapsed_since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(started).as_secs_f64();
     report(&format!("{passed} of 300 passed in {seconds:.1} s"));
     assert_eq!(passed, served);
-    assert!(passed <= most(began), "{passed} in {seconds:.1} s");
+    assert!(passed <= most(started), "{passed} in {seconds:.1} s");
     assert!(passed >= BURST, "{passed} in {seconds:.1} s");
     nothing_is_out(&cluster).await;
 }
@@ -66,7 +66,7 @@ async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
 async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed() {
     let mut cluster = three().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let before = send(&cluster, 30).await;
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
@@ -77,13 +77,13 @@ async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed(
     report(&format!("served again {} ms after the leader was killed", clock::elapsed_since(killed).as_millis()));
     after += send(&cluster, 240).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
     assert!(before == 30 && after > 0, "{before} before, {after} after");
     // The rate capacity that the dead node held is burned when its lease expires, and is restored by refill.
     cluster.restart(leader).await.unwrap();
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
-    assert!(cluster.upstream.stats().requests <= most(began));
+    assert!(cluster.upstream.stats().requests <= most(started));
     nothing_is_out(&cluster).await;
 }
 
@@ -92,11 +92,11 @@ async fn a_partitioned_node_stops_admitting_when_its_lease_expires() {
     let cluster = three().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let cut = leader % 3 + 1;
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     send(&cluster, 15).await;
     cluster.isolate(cut, true);
     let served = send(&cluster, 240).await;
-    assert!(cluster.upstream.stats().requests <= most(began), "{served} more");
+    assert!(cluster.upstream.stats().requests <= most(started), "{served} more");
     tokio::time::timeout(PATIENCE, async {
         // The node's lease has expired, so any request that it admits now would exceed the limit.
         while cluster.clients[cut - 1].chat_with(&sized("m", "late", 50), &[]).await.unwrap().status == 200 {}
@@ -111,30 +111,30 @@ async fn a_partitioned_node_stops_admitting_when_its_lease_expires() {
         while cluster.clients[cut - 1].chat_with(&sized("m", "back", 50), &headers).await.unwrap().status != 200 {}
     });
     served_again.await.expect("a node that is back serves again");
-    assert!(cluster.upstream.stats().requests <= most(began));
+    assert!(cluster.upstream.stats().requests <= most(started));
 }
 
-/// Sends requests before `harm`, after `harm` and after `heal`. Asserts that the limit is never exceeded and that every
-/// healthy node serves requests.
+/// Sends requests before `inject_fault`, after it, and after `recover`. Asserts that the limit is never exceeded and
+/// that every healthy node serves requests.
 async fn holds_through(
-    harm: impl AsyncFnOnce(&mut Cluster, usize),
-    heal: impl AsyncFnOnce(&mut Cluster, usize),
+    inject_fault: impl AsyncFnOnce(&mut Cluster, usize),
+    recover: impl AsyncFnOnce(&mut Cluster, usize),
     on_leader: bool,
 ) {
     let mut cluster = three().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
-    let struck = if on_leader { leader } else { leader % 3 + 1 };
-    let began = clock::boot_us();
+    let victim = if on_leader { leader } else { leader % 3 + 1 };
+    let started = clock::boot_us();
     send(&cluster, 30).await;
-    harm(&mut cluster, struck).await;
+    inject_fault(&mut cluster, victim).await;
     let others =
-        cluster.clients.iter().enumerate().filter(|(at, _)| at + 1 != struck).map(|(_, client)| client.clone());
+        cluster.clients.iter().enumerate().filter(|(at, _)| at + 1 != victim).map(|(_, client)| client.clone());
     let others: Vec<_> = others.collect();
-    let struck_at = clock::boot_us();
+    let fault_at = clock::boot_us();
     let mut served = 0;
     let mut longest_us = 0;
-    let mut last_us = struck_at;
-    while clock::elapsed_since(struck_at) < Duration::from_secs(6) {
+    let mut last_us = fault_at;
+    while clock::elapsed_since(fault_at) < Duration::from_secs(6) {
         for client in &others {
             let headers = [("x-tokligence-timeout-ms", "1500")];
             let reply = client.chat_with(&sized("m", "on", 50), &headers).await.unwrap();
@@ -145,17 +145,17 @@ async fn holds_through(
             }
         }
         let passed = cluster.upstream.stats().requests;
-        assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+        assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
     }
     report(&format!("{served} served in 6 s after the fault, longest gap {} ms", longest_us / 1_000));
     assert!(served > 0);
-    heal(&mut cluster, struck).await;
+    recover(&mut cluster, victim).await;
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
     // The capacity lost with the node is burned once. After that, the full rate is admitted.
-    assert!(passed + BURST / 2 >= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+    assert!(passed + BURST / 2 >= most(started), "{passed} after {:?}", clock::elapsed_since(started));
 }
 
 #[tokio::test]
@@ -191,7 +191,7 @@ async fn the_limit_holds_when_the_leader_can_receive_but_not_send() {
 #[tokio::test]
 async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     let mut cluster = three().start().await.unwrap();
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     send(&cluster, 30).await;
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -204,9 +204,9 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     let served = send(&cluster, 150).await;
     let passed = cluster.upstream.stats().requests;
     assert!(
-        passed <= most(began) && served > 0,
+        passed <= most(started) && served > 0,
         "{passed} after {:?}, {served} since the restart",
-        clock::elapsed_since(began)
+        clock::elapsed_since(started)
     );
     nothing_is_out(&cluster).await;
 }
@@ -330,11 +330,11 @@ async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
         Reply::tokens(100)
             .usage(support::Usage::Raw(json!({"prompt_tokens": 0, "completion_tokens": 100, "total_tokens": 100}))),
     );
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let senders = (0..24).map(|at| {
         let client = cluster.clients[at % 3].clone();
         async move {
-            while clock::elapsed_since(began) < Duration::from_secs(8) {
+            while clock::elapsed_since(started) < Duration::from_secs(8) {
                 let headers = [("x-tokligence-timeout-ms", "2000")];
                 client.chat_with(&sized("m", "x", 100), &headers).await.unwrap();
             }
@@ -342,7 +342,7 @@ async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
     });
     futures_util::future::join_all(senders).await;
     let passed = cluster.upstream.stats().requests * 100;
-    let seconds = clock::elapsed_since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(started).as_secs_f64();
     report(&format!("{passed} tokens in {seconds:.1} s at 2,000 a second with a burst of 4,000"));
     assert!(passed as f64 <= 4_000.0 + 2_000.0 * seconds + 100.0);
     assert!(passed as f64 >= 0.85 * 2_000.0 * seconds, "{passed} in {seconds}");
@@ -415,5 +415,5 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_nodes() {
             assert!(clock::elapsed_since(revoked) < Duration::from_secs(2));
         }
     }
-    report(&format!("refused at all three nodes after {} ms", clock::elapsed_since(revoked).as_millis()));
+    report(&format!("rejected at all three nodes after {} ms", clock::elapsed_since(revoked).as_millis()));
 }

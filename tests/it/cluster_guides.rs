@@ -51,18 +51,18 @@ impl Desk {
             places.push((format!("10.0.0.{node}:8081"), client));
             places.push((format!("10.0.0.{node}:7081"), peer));
         }
-        let desk = Self { dir, places, clients: Arc::new(Mutex::new(cluster.clients.clone())) };
+        let workstation = Self { dir, places, clients: Arc::new(Mutex::new(cluster.clients.clone())) };
         // A manually started node keeps running in the background, and a copy to another machine goes to that node's
         // local folder.
-        desk.program("gateway", &format!("exec {GATEWAY} \"$@\""));
+        workstation.program("gateway", &format!("exec {GATEWAY} \"$@\""));
         let serve = format!(
             "{GATEWAYD} \"$@\" > \"$3.log\" 2>&1 &\necho $! >> pids\n\
              for i in $(seq 200); do grep -q 'serving.*address' \"$3.log\" && exit 0; sleep 0.1; done\ncat \"$3.log\" >&2; exit 1"
         );
-        desk.program("gatewayd", &serve);
+        workstation.program("gatewayd", &serve);
         let copy = "to=${2#10.0.0.}\ncp \"$1\" \"$CLUSTER/tls${to%%:*}/${2##*/}\"";
-        desk.program("scp", copy);
-        (cluster, desk)
+        workstation.program("scp", copy);
+        (cluster, workstation)
     }
 
     fn program(&self, name: &str, script: &str) {
@@ -94,9 +94,9 @@ impl Desk {
         let path = format!("{}:{}", self.dir.path().join("bin").display(), std::env::var("PATH").unwrap());
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-exc", &script]).current_dir(self.dir.path()).env("PATH", path).env("CLUSTER", cluster.dir());
-        let ran = tokio::time::timeout(PATIENCE * 6, shell.output()).await.unwrap().unwrap();
-        assert!(ran.status.success(), "{page}: {}", said(&ran));
-        ran
+        let output = tokio::time::timeout(PATIENCE * 6, shell.output()).await.unwrap().unwrap();
+        assert!(output.status.success(), "{page}: {}", said(&output));
+        output
     }
 }
 
@@ -110,9 +110,9 @@ impl Drop for Desk {
 }
 
 /// Returns the number of voters that are up, according to the last table in the output.
-fn voters(ran: &Output) -> usize {
-    let said = String::from_utf8_lossy(&ran.stdout).into_owned();
-    let last = said.rsplit("NODE ").next().unwrap_or_default();
+fn voters(output: &Output) -> usize {
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let last = stdout.rsplit("NODE ").next().unwrap_or_default();
     last.lines()
         .filter(|line| [" voter ", " leader "].iter().any(|role| line.contains(role)) && line.contains(" up "))
         .count()
@@ -131,13 +131,13 @@ struct Load {
 }
 
 impl Load {
-    fn on(desk: &Desk) -> Self {
+    fn on(workstation: &Desk) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let served = Arc::new(AtomicU64::new(0));
         let tasks = (0..3).map(|task| {
             let stop = stop.clone();
             let served = served.clone();
-            let clients = desk.clients.clone();
+            let clients = workstation.clients.clone();
             tokio::spawn(async move {
                 for turn in task.. {
                     if stop.load(Ordering::Relaxed) {
@@ -178,54 +178,55 @@ impl Load {
 
 #[tokio::test]
 async fn a_node_is_added_and_another_removed_by_following_the_guide() {
-    let (cluster, desk) = Desk::start_cluster().await;
-    let load = Load::on(&desk);
-    let ran = desk.follow(&cluster, "add-remove-nodes", "## Add a node".."## Remove a node").await;
-    assert_eq!(voters(&ran), 4, "{}", said(&ran));
-    let new = desk.client("10.0.0.4:8081");
+    let (cluster, workstation) = Desk::start_cluster().await;
+    let load = Load::on(&workstation);
+    let output = workstation.follow(&cluster, "add-remove-nodes", "## Add a node".."## Remove a node").await;
+    assert_eq!(voters(&output), 4, "{}", said(&output));
+    let new = workstation.client("10.0.0.4:8081");
     assert_eq!(new.chat(&sized("m", "x", 40)).await.unwrap().status, 200, "it has the models of the others");
-    desk.clients.lock().unwrap().push(new);
-    let ran = desk.follow(&cluster, "add-remove-nodes", "## Remove a node".."## Drain a node").await;
-    assert!(ran.status.success());
+    workstation.clients.lock().unwrap().push(new);
+    let output = workstation.follow(&cluster, "add-remove-nodes", "## Remove a node".."## Drain a node").await;
+    assert!(output.status.success());
     load.end().await;
 }
 
 #[tokio::test]
 async fn a_dead_machine_is_replaced_by_following_the_guide() {
-    let (mut cluster, desk) = Desk::start_cluster().await;
-    let load = Load::on(&desk);
+    let (mut cluster, workstation) = Desk::start_cluster().await;
+    let load = Load::on(&workstation);
     cluster.nodes[2].kill9().await.unwrap();
     std::fs::remove_dir_all(cluster.nodes[2].data_dir()).unwrap();
-    let ran = desk.follow(&cluster, "replace-a-node", "# Replace a node".."## Fencing").await;
-    assert_eq!(voters(&ran), 3, "{}", said(&ran));
-    assert_eq!(desk.client("10.0.0.5:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
+    let output = workstation.follow(&cluster, "replace-a-node", "# Replace a node".."## Fencing").await;
+    assert_eq!(voters(&output), 3, "{}", said(&output));
+    assert_eq!(workstation.client("10.0.0.5:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
     load.end().await;
 }
 
 #[tokio::test]
 async fn certificates_are_renewed_by_following_the_guide() {
-    let (cluster, desk) = Desk::start_cluster().await;
-    let load = Load::on(&desk);
-    desk.follow(&cluster, "certificates", "## Renew certificates".."## Expiration warnings").await;
-    let of = |file: PathBuf| std::fs::read(file).unwrap();
+    let (cluster, workstation) = Desk::start_cluster().await;
+    let load = Load::on(&workstation);
+    workstation.follow(&cluster, "certificates", "## Renew certificates".."## Expiration warnings").await;
+    let read_file = |file: PathBuf| std::fs::read(file).unwrap();
     for node in 1..=3 {
-        let there = of(cluster.dir().join(format!("tls{node}/cert.pem")));
-        assert_eq!(there, of(desk.dir.path().join(format!("certs/node-{node}.pem"))));
+        let there = read_file(cluster.dir().join(format!("tls{node}/cert.pem")));
+        assert_eq!(there, read_file(workstation.dir.path().join(format!("certs/node-{node}.pem"))));
     }
     load.end().await;
 }
 
 #[tokio::test]
 async fn a_cluster_is_restored_elsewhere_by_following_the_guide() {
-    let (mut cluster, desk) = Desk::start_cluster().await;
-    let load = Load::on(&desk);
-    desk.follow(&cluster, "backup-and-restore", "## Create a backup".."## Restore a cluster").await;
+    let (mut cluster, workstation) = Desk::start_cluster().await;
+    let load = Load::on(&workstation);
+    workstation.follow(&cluster, "backup-and-restore", "## Create a backup".."## Restore a cluster").await;
     load.end().await;
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
     // The restore requires the old nodes' peer ports to be closed, and `kill9` has waited for each process to exit.
-    let ran = desk.follow(&cluster, "backup-and-restore", "## Restore a cluster".."## What a backup contains").await;
-    assert_eq!(voters(&ran), 1, "{}", said(&ran));
-    assert_eq!(desk.client("10.0.0.6:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
+    let output =
+        workstation.follow(&cluster, "backup-and-restore", "## Restore a cluster".."## What a backup contains").await;
+    assert_eq!(voters(&output), 1, "{}", said(&output));
+    assert_eq!(workstation.client("10.0.0.6:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
 }

@@ -28,12 +28,12 @@ pub(crate) async fn gateway(node: &GatewayProcess, args: &[&str]) -> Output {
 
 /// Runs `gateway` against a node with `--output json`, asserts that it succeeds, and returns the parsed output.
 pub(crate) async fn done(node: &GatewayProcess, args: &[&str]) -> Value {
-    let ran = gateway(node, &[args, &["--output", "json"]].concat()).await;
-    assert_eq!(ran.status.code(), Some(0), "{args:?}: {}", said(&ran));
-    serde_json::from_slice(&ran.stdout).unwrap()
+    let output = gateway(node, &[args, &["--output", "json"]].concat()).await;
+    assert_eq!(output.status.code(), Some(0), "{args:?}: {}", said(&output));
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// Returns the command's standard output followed by its standard error.
-pub(crate) fn said(ran: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr))
+pub(crate) fn said(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }

@@ -21,9 +21,9 @@ async fn plan(app: &TestApp, yaml: &str, variables: &[(&str, &str)]) -> Output {
 /// Returns the planned settings of the model `m`, or else the reason that it is not imported.
 async fn planned(app: &TestApp, params: &str, rest: &str, variables: &[(&str, &str)]) -> Result<Value, String> {
     let yaml = format!("{rest}\nmodel_list:\n  - model_name: m\n    litellm_params: {{ {params} }}\n");
-    let ran = plan(app, &yaml, variables).await;
-    assert!(ran.status.success(), "{yaml}: {}", said(&ran));
-    let plan: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let output = plan(app, &yaml, variables).await;
+    assert!(output.status.success(), "{yaml}: {}", said(&output));
+    let plan: Value = serde_json::from_slice(&output.stdout).unwrap();
     let change = plan["models"]["changes"].get(0).map(|change| change["after"].clone());
     change.ok_or_else(|| plan["verdicts"].to_string())
 }

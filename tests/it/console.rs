@@ -23,19 +23,19 @@ impl Visitor {
     async fn new(node: &GatewayProcess, key: &str) -> (u16, Self) {
         let client = Client::builder().redirect(Policy::none()).build().unwrap();
         let visitor = Self { client, base_url: node.base_url(), cookie: String::new() };
-        let answer = visitor.post("/console/sign-in", &[("key", key), ("to", "/console/money")], "same-origin").await;
-        let cookie = answer.headers().get(SET_COOKIE).map(|cookie| cookie.to_str().unwrap().to_owned());
+        let response = visitor.post("/console/sign-in", &[("key", key), ("to", "/console/money")], "same-origin").await;
+        let cookie = response.headers().get(SET_COOKIE).map(|cookie| cookie.to_str().unwrap().to_owned());
         let cookie = cookie.unwrap_or_default();
         assert!(cookie.is_empty() || cookie.contains("HttpOnly; SameSite=Lax") && !cookie.contains(key), "{cookie}");
         let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
-        (answer.status().as_u16(), Self { cookie, ..visitor })
+        (response.status().as_u16(), Self { cookie, ..visitor })
     }
 
     pub(crate) async fn get(&self, path: &str) -> (u16, String) {
-        let answer =
+        let response =
             self.client.get(format!("{}{path}", self.base_url)).header(COOKIE, &self.cookie).send().await.unwrap();
-        assert!(answer.headers()["content-security-policy"].to_str().unwrap().starts_with("default-src 'none'"));
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        assert!(response.headers()["content-security-policy"].to_str().unwrap().starts_with("default-src 'none'"));
+        (response.status().as_u16(), response.text().await.unwrap())
     }
 
     async fn post(&self, path: &str, fields: &[(&str, &str)], site: &str) -> Response {
@@ -80,8 +80,8 @@ async fn only_admins_can_access_the_console() {
     let team = [("_call", "post /teams"), ("name", "search"), ("_back", "//elsewhere.example")];
     assert_eq!(admin.post("/console/call", &team, "cross-site").await.status(), 403);
     assert!(!admin.get("/console/people?show=teams").await.1.contains("search</a>"));
-    let made = admin.post("/console/call", &team, "same-origin").await;
-    assert_eq!((made.status().as_u16(), made.headers()[LOCATION].to_str().unwrap()), (303, "/console"));
+    let created = admin.post("/console/call", &team, "same-origin").await;
+    assert_eq!((created.status().as_u16(), created.headers()[LOCATION].to_str().unwrap()), (303, "/console"));
     assert!(admin.get("/console/people?show=teams").await.1.contains("search</a>"));
 
     // A rate limit is shown wherever the key is.
@@ -174,8 +174,8 @@ async fn each_page_does_its_task_in_a_browser() {
     let page = browser.read("It will not be shown again").await;
     let key = page.split_whitespace().find(|word| word.starts_with("tok_")).unwrap().to_owned();
     let client = app.client.with_key(&key);
-    let answer = client.chat(&sized("m", "x", 50)).await.unwrap();
-    assert_eq!(answer.status, 200);
+    let response = client.chat(&sized("m", "x", 50)).await.unwrap();
+    assert_eq!(response.status, 200);
     usage_rows(&app.client, 1).await;
     browser.press("Done").await;
     browser.read("left of 200").await;
@@ -213,7 +213,7 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.read("From\nTo").await;
     until(async || browser.url().await.contains("by=day&from=")).await;
     browser.open(&format!("{console}/requests")).await;
-    browser.fill("Request ID", answer.header("x-request-id")).await;
+    browser.fill("Request ID", response.header("x-request-id")).await;
     browser.press("Search").await;
     browser.read("Upstream requests").await;
     browser.slow(0, 10_000_000).await;
@@ -242,9 +242,10 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     let browser = Browser::start(false).await;
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let admin = async |method, path: &str, body: Value| {
-        let (status, said) = app.client.admin(method, path, Some(&body).filter(|body| !body.is_null())).await.unwrap();
-        assert!(status < 300, "{said}");
-        said
+        let (status, response) =
+            app.client.admin(method, path, Some(&body).filter(|body| !body.is_null())).await.unwrap();
+        assert!(status < 300, "{response}");
+        response
     };
     let price = |nano: u64| json!({ "input_nano_usd_per_1k": nano, "output_nano_usd_per_1k": nano });
     admin(Method::PUT, "/prices/m", price(1_000_000)).await;
@@ -297,8 +298,8 @@ async fn every_page_fits_its_window() {
         }
     }
     usage_rows(&app.client, 66).await;
-    let refused = app.client.admin(Method::GET, "/why?key=research-prod", None).await.unwrap().1;
-    let story = format!("requests/{}", refused["id"].as_str().unwrap());
+    let rejected = app.client.admin(Method::GET, "/why?key=research-prod", None).await.unwrap().1;
+    let request_page = format!("requests/{}", rejected["id"].as_str().unwrap());
     for is_dark in [false, true] {
         let browser = Browser::start(is_dark).await;
         let console = format!("{}/console", app.gateway.base_url());
@@ -315,14 +316,14 @@ async fn every_page_fits_its_window() {
             ("money?by=day", "days"),
             ("money?by=team", "money"),
             ("requests", "requests"),
-            (&story, "why"),
+            (&request_page, "why"),
             ("requests/advice", "advice"),
             ("requests/damage?limit=key:research-prod&from=1h+ago", "damage"),
             ("changes", "changes"),
             ("find?q=search", "search"),
             ("playground", "playground"),
         ] {
-            for (width, of) in [(1200, ""), (420, "-phone")] {
+            for (width, suffix) in [(1200, ""), (420, "-phone")] {
                 browser.size(width, 900).await;
                 browser.open(&format!("{console}/{page}")).await;
                 let wider = browser.run("return document.documentElement.scrollWidth - window.innerWidth").await;
@@ -332,7 +333,7 @@ async fn every_page_fits_its_window() {
                 let Some(folder) = &folder else { continue };
                 let theme = if is_dark { "-dark" } else { "" };
                 std::fs::create_dir_all(folder).unwrap();
-                std::fs::write(folder.join(format!("{name}{of}{theme}.png")), browser.picture().await).unwrap();
+                std::fs::write(folder.join(format!("{name}{suffix}{theme}.png")), browser.picture().await).unwrap();
             }
         }
         browser.close().await;
@@ -419,8 +420,8 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
 
     // A key is suspended after a confirmation, and then resumed.
     let suspend = [("_call", "patch /keys/search-prod"), ("suspended:json", "true"), ("_back", "/console")];
-    let asked = first.post("/console/call", &suspend, "same-origin").await.text().await.unwrap();
-    assert!(asked.contains("until you resume it"), "{asked}");
+    let confirmation = first.post("/console/call", &suspend, "same-origin").await.text().await.unwrap();
+    assert!(confirmation.contains("until you resume it"), "{confirmation}");
     first.post("/console/call", &[&suspend[..], &[("_sure", "yes")]].concat(), "same-origin").await;
     assert!(first.get("/console/people/key:search-prod").await.1.contains("Resume key"));
 }
@@ -450,8 +451,11 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let key = app.client.admin(Method::GET, &format!("/why?id={last}"), None).await.unwrap().1["key_id"].take();
     let (key, call) = (format!("key:{}", key.as_str().unwrap()), format!("patch /keys/{}", key.as_str().unwrap()));
     let higher = [("_call", &*call), ("_name", "requests_per_day"), ("_value", "9")];
-    let asked = admin.post("/console/call", &higher, "same-origin").await.text().await.unwrap();
-    assert!(asked.contains("Are you sure?") && asked.contains("would have served 1 more request"), "{asked}");
+    let confirmation = admin.post("/console/call", &higher, "same-origin").await.text().await.unwrap();
+    assert!(
+        confirmation.contains("Are you sure?") && confirmation.contains("would have served 1 more request"),
+        "{confirmation}"
+    );
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
     let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
     assert!(page.contains(">Refund<"), "{page}");
@@ -468,10 +472,10 @@ async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed()
     let changes = async || second.get("/console/changes").await.1;
     until(async || changes().await.matches(">Drain<").count() == 3).await;
     let drain = [("_call", "put /cluster/members/3/drain"), ("_back", "/console/changes")];
-    let asked = second.post("/console/call", &drain, "same-origin").await;
-    assert!(asked.status() == 200 && asked.text().await.unwrap().contains("Are you sure?"));
-    let sure = [&drain[..], &[("_sure", "yes")]].concat();
-    assert_eq!(second.post("/console/call", &sure, "same-origin").await.status(), 303);
+    let confirmation = second.post("/console/call", &drain, "same-origin").await;
+    assert!(confirmation.status() == 200 && confirmation.text().await.unwrap().contains("Are you sure?"));
+    let confirmed = [&drain[..], &[("_sure", "yes")]].concat();
+    assert_eq!(second.post("/console/call", &confirmed, "same-origin").await.status(), 303);
     until(async || changes().await.contains("Undrain")).await;
     let back = [("_call", "delete /cluster/members/3/drain"), ("_back", "/console/changes")];
     assert_eq!(second.post("/console/call", &back, "same-origin").await.status(), 303);
@@ -490,7 +494,7 @@ async fn the_console_configures_the_firewall_and_shows_its_findings() {
     }
     app.client.chat(&support::client::chat_body("m", "mail ann@example.com", 20)).await.unwrap();
     let page = admin.get("/console/firewall?by=key").await.1;
-    for words in ["monitor for all requests", "mail [xxx@example.com]", "model m"] {
-        assert!(page.contains(words), "{words}: {page}");
+    for expected_text in ["monitor for all requests", "mail [xxx@example.com]", "model m"] {
+        assert!(page.contains(expected_text), "{expected_text}: {page}");
     }
 }

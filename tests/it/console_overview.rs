@@ -53,7 +53,7 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     let team = json!({ "name": "search", "requests_per_day": 50 });
     app.client.admin(Method::POST, "/teams", Some(&team)).await.unwrap();
     let key = json!({ "name": "search-prod", "team": "search", "requests_per_day": 4, "tokens_per_day": 900_000 });
-    let answer = client_with(&app, key).await.chat(&sized("search-model", "x", 50)).await.unwrap();
+    let response = client_with(&app, key).await.chat(&sized("search-model", "x", 50)).await.unwrap();
     usage_rows(&app.client, 1).await;
     let search = async |text: &str| {
         // Press Ctrl+K and then Enter, using WebDriver's key codes.
@@ -65,7 +65,7 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     for line in ["search-prod\tkey\tsearch", "search\tteam", "search-model\tmodel"] {
         assert!(page.contains(line), "{line}: {page}");
     }
-    search(answer.header("x-request-id")).await;
+    search(response.header("x-request-id")).await;
     browser.read("Upstream requests").await;
     search("<b>none").await;
     browser.read("has <b>none in its name").await;

@@ -128,14 +128,15 @@ fn the_image_copies_existing_files_and_runs_the_daemon() {
     // The last stage is the one that is built by default.
     let text = &text[text.rfind("\nFROM ").unwrap()..];
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
-    let of = |word: &str| lines.iter().filter(|line| line.first() == Some(&word)).cloned().collect::<Vec<_>>();
+    let instructions =
+        |word: &str| lines.iter().filter(|line| line.first() == Some(&word)).cloned().collect::<Vec<_>>();
     assert!(text.contains("COPY --from=programs"), "{text}");
-    for copy in of("COPY").iter().filter(|copy| !copy[1].starts_with("--from")) {
+    for copy in instructions("COPY").iter().filter(|copy| !copy[1].starts_with("--from")) {
         for source in &copy[1..copy.len() - 1] {
             assert!(root().join(source).exists(), "{source}");
         }
     }
-    assert_eq!(of("ENTRYPOINT")[0].join(" "), "ENTRYPOINT [\"gatewayd\"]");
+    assert_eq!(instructions("ENTRYPOINT")[0].join(" "), "ENTRYPOINT [\"gatewayd\"]");
     assert!(text.contains("CMD [\"serve\", \"--config\", \"config/cluster/n1.toml\"]"));
     assert!(text.contains("USER gateway"), "the daemon does not run as root");
 }

@@ -99,17 +99,17 @@ async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
             return rows.len();
         }
     };
-    let count = tokio::time::timeout(PATIENCE, find).await.expect("some complete replies never had a row");
+    let count = tokio::time::timeout(PATIENCE, find).await.expect("some complete responses have no usage record");
     report(&format!("{} complete replies among {count} usage rows", complete.len()));
 }
 
 /// Restarts the gateway and returns the time from process start to the first response.
 async fn restart(app: &mut TestApp) -> Duration {
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     app.restart().await.unwrap();
     let first = app.client.chat(&sized("m", "restart", COST)).await.unwrap();
     assert_eq!(first.status, 200, "{}", first.json());
-    clock::elapsed_since(began_us)
+    clock::elapsed_since(started_us)
 }
 
 #[tokio::test]
@@ -214,8 +214,8 @@ async fn a_daily_quota_survives_kill_9() {
     let daily = app.client.with_key(daily.key());
     let last = daily.chat(&sized("m", "x", COST)).await.unwrap();
     assert_eq!((last.status, last.header("x-tokligence-quota-remaining")), (200, "0"), "{}", last.json());
-    let refused = daily.chat(&sized("m", "x", COST)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (429, "insufficient_quota"));
+    let rejected = daily.chat(&sized("m", "x", COST)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
 }
 
 #[tokio::test]

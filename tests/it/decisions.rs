@@ -28,9 +28,9 @@ fn id(reply: &ChatReply) -> &str {
     reply.header("x-request-id")
 }
 
-fn sentences(story: &Value) -> String {
-    let all: Vec<&str> = story["sentences"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
-    assert_eq!(all.len(), 3, "{story}");
+fn sentences(explanation: &Value) -> String {
+    let all: Vec<&str> = explanation["sentences"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
+    assert_eq!(all.len(), 3, "{explanation}");
     all.join(" ")
 }
 
@@ -62,9 +62,9 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
     for (node, key) in [(0, 0), (1, 0), (2, 0), (0, 1)] {
         answered.push(ask(&cluster.clients[node].with_key(&keys[key])).await);
     }
-    let refused = ask(&cluster.clients[2].with_key(&keys[1])).await;
-    assert_eq!((answered.iter().filter(|reply| reply.status == 200).count(), refused.status), (4, 429));
-    assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with(&format!("(request {})", id(&refused))));
+    let rejected = ask(&cluster.clients[2].with_key(&keys[1])).await;
+    assert_eq!((answered.iter().filter(|reply| reply.status == 200).count(), rejected.status), (4, 429));
+    assert!(rejected.json()["error"]["message"].as_str().unwrap().ends_with(&format!("(request {})", id(&rejected))));
     // Kill the nodes before they ship any records.
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -74,27 +74,27 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
         .into_iter()
         .for_each(Result::unwrap);
     let node = &cluster.nodes[1];
-    for reply in answered.iter().chain([&refused]) {
+    for reply in answered.iter().chain([&rejected]) {
         until(async || gateway(node, &["why", id(reply)]).await.status.success()).await;
     }
 
-    let story = done(node, &["why", id(&refused)]).await;
-    let told = sentences(&story);
+    let explanation = done(node, &["why", id(&rejected)]).await;
+    let text = sentences(&explanation);
     assert!(
-        told.starts_with("On 20")
-            && told.contains(" UTC, the request from key \"search\" to model \"m\" was rejected with status 429"),
-        "{told}"
+        text.starts_with("On 20")
+            && text.contains(" UTC, the request from key \"search\" to model \"m\" was rejected with status 429"),
+        "{text}"
     );
-    let why = "Team \"core\" has a limit of $4.00 per day. At that time, $4.00 had already been used (25% by this \
+    let reason = "Team \"core\" has a limit of $4.00 per day. At that time, $4.00 had already been used (25% by this \
                caller), and this request needed $1.00. The limit resets on";
     assert!(
-        told.contains(why)
-            && told.ends_with("at 00:00 UTC. To raise the limit, ask an admin.")
-            && !told.contains("looper"),
-        "{told}"
+        text.contains(reason)
+            && text.ends_with("at 00:00 UTC. To raise the limit, ask an admin.")
+            && !text.contains("looper"),
+        "{text}"
     );
     assert_eq!(
-        (&story["node"], field_by_key(&story["held_by"], "in_words")),
+        (&explanation["node"], field_by_key(&explanation["held_by"], "in_words")),
         (&json!(3), json!({ "looper": "$3.00", "search": "$1.00" }))
     );
     let first = done(node, &["why", id(&answered[0])]).await;
@@ -102,26 +102,29 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
     assert_eq!((&first["outcome"], &tried["charged"]["cost_nano_usd"]), (&json!("served"), &json!(1_000_000_000)));
     assert_eq!((&tried["reserved"]["tokens"], &tried["price"]["input_nano_usd_per_1k"]), (&json!(100), &json!(CENT)));
     // Look up the request by key and time, and by pasting the error message that the client received.
-    assert_eq!(done(node, &["why", "search", "1s", "ago"]).await["id"], id(&refused));
-    let pasted = said(&gateway(node, &["why", &format!("(request {})", id(&refused))]).await);
+    assert_eq!(done(node, &["why", "search", "1s", "ago"]).await["id"], id(&rejected));
+    let pasted = said(&gateway(node, &["why", &format!("(request {})", id(&rejected))]).await);
     assert!(
         pasted.contains("API keys that used the limit since") && pasted.lines().any(|line| line.starts_with("looper ")),
         "{pasted}"
     );
 
-    let own = as_caller(node, &keys[1], &["why", id(&refused), "--output", "json"]).await;
-    assert!(own.contains("$4.00 per day") && !own.contains("looper") && !own.contains("held_by"), "{own}");
+    let caller_view = as_caller(node, &keys[1], &["why", id(&rejected), "--output", "json"]).await;
+    assert!(
+        caller_view.contains("$4.00 per day") && !caller_view.contains("looper") && !caller_view.contains("held_by"),
+        "{caller_view}"
+    );
     assert!(as_caller(node, &keys[1], &["why", "now"]).await.contains("was rejected with status 429"));
     assert!(
-        as_caller(node, &keys[2], &["why", id(&refused)])
+        as_caller(node, &keys[2], &["why", id(&rejected)])
             .await
-            .contains(&format!("Request {} was not found among your requests", id(&refused)))
+            .contains(&format!("Request {} was not found among your requests", id(&rejected)))
     );
     for (team, sees) in [("core", true), ("sales", false)] {
         done(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
         let lead =
             done(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scope", "admin"]).await;
-        let args = ["why", id(&refused), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
+        let args = ["why", id(&rejected), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
         assert_eq!(said(&run(&args).await).contains("looper"), sees, "{team}");
     }
 }
@@ -175,25 +178,30 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         (&json!("1 request at a time"), &json!(1))
     );
     app.upstream.open();
-    let answers = replies(pending).await;
+    let responses = replies(pending).await;
     usage_rows(&app.client, 4).await;
 
-    let story = done(&app.gateway, &["why", id(&answers[1])]).await;
-    let told = sentences(&story);
+    let explanation = done(&app.gateway, &["why", id(&responses[1])]).await;
+    let text = sentences(&explanation);
     assert!(
-        told.contains("succeeded after waiting")
-            && told.contains("The model was at capacity, with 2 requests ahead of it."),
-        "{told}"
+        text.contains("succeeded after waiting")
+            && text.contains("The model was at capacity, with 2 requests ahead of it."),
+        "{text}"
     );
     assert_eq!(
-        [field_by_key(&story["held_by"], "requests"), field_by_key(&story["went_first"], "requests")],
+        [field_by_key(&explanation["held_by"], "requests"), field_by_key(&explanation["went_first"], "requests")],
         [json!({ "holder": 1 }), json!({ "chat": 2 })]
     );
-    assert!((story["wait_us"].as_f64().unwrap() / 1_000.0 - answers[1].queue_wait_ms()).abs() < 100.0, "{story}");
-    let own = as_caller(&app.gateway, clients[1].key(), &["why", id(&answers[1])]).await;
     assert!(
-        own.contains("m: the model was at capacity") && !own.contains("chat") && !own.contains("at a time"),
-        "{own}"
+        (explanation["wait_us"].as_f64().unwrap() / 1_000.0 - responses[1].queue_wait_ms()).abs() < 100.0,
+        "{explanation}"
+    );
+    let caller_view = as_caller(&app.gateway, clients[1].key(), &["why", id(&responses[1])]).await;
+    assert!(
+        caller_view.contains("m: the model was at capacity")
+            && !caller_view.contains("chat")
+            && !caller_view.contains("at a time"),
+        "{caller_view}"
     );
     let left = done(&app.gateway, &["why", "holder"]).await;
     assert!(sentences(&left).contains("was canceled by the client after waiting"), "{left}");
@@ -222,30 +230,30 @@ async fn a_non_limit_outcome_is_explained_with_every_target_and_without_the_prom
     let app = app().pool("m", move |pool| pool.set("base_url", closed).set("fallback", vec!["spare"]));
     let mut app = app.pool("spare", |pool| pool).start().await.unwrap();
     let served = app.client.chat(&sized("m", "my secret", 100)).await.unwrap();
-    let story = done(&app.gateway, &["why", id(&served)]).await;
-    let tries = story["tries"].as_array().unwrap();
+    let explanation = done(&app.gateway, &["why", id(&served)]).await;
+    let tries = explanation["tries"].as_array().unwrap();
     assert_eq!(
         (&tries[0]["outcome"], &tries[tries.len() - 1]["model"]),
         (&json!("unreached"), &json!("spare")),
-        "{story}"
+        "{explanation}"
     );
-    assert!(sentences(&story).contains("could not be reached; then"), "{story}");
+    assert!(sentences(&explanation).contains("could not be reached; then"), "{explanation}");
 
-    let wrong =
+    let invalid_body =
         json!({ "model": "m", "max_tokens": "my secret", "messages": [{ "role": "user", "content": "my secret" }] });
-    let invalid = app.client.chat(&wrong).await.unwrap();
+    let invalid = app.client.chat(&invalid_body).await.unwrap();
     assert!(
         sentences(&done(&app.gateway, &["why", id(&invalid)]).await).contains("The error was not caused by a limit. ")
     );
     let mut unknown = Vec::new();
     for _ in 0..30 {
-        unknown.push(app.client.with_key("tok_wrong").chat(&wrong).await.unwrap());
+        unknown.push(app.client.with_key("tok_wrong").chat(&invalid_body).await.unwrap());
     }
     done(&app.gateway, &["why", id(&unknown[29])]).await;
     let ends =
         [done(&app.gateway, &["why", id(&unknown[0])]).await, done(&app.gateway, &["why", id(&unknown[29])]).await];
     // The rejections may span two ten-second intervals.
-    let [first, last] = ends.each_ref().map(|story| story["equal_refusals"].as_u64().unwrap());
+    let [first, last] = ends.each_ref().map(|explanation| explanation["equal_refusals"].as_u64().unwrap());
     assert!(first == 30 || first + last == 30, "{ends:?}");
     assert!(
         sentences(&ends[0]).contains("without a valid API key") && sentences(&ends[0]).contains("`invalid_api_key`")
@@ -270,17 +278,17 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     let client = client_with(&app, json!({ "name": "search", "team": "core" })).await;
     let other = client_with(&app, json!({ "name": "other", "rpm": 6_000 })).await;
     let day = async || {
-        let mut refused = 0;
+        let mut rejected = 0;
         for _ in 0..12 {
-            refused += u64::from(ask(&client).await.status != 200);
+            rejected += u64::from(ask(&client).await.status != 200);
             assert_eq!(ask(&other).await.status, 200);
         }
-        refused
+        rejected
     };
     assert_eq!(day().await, 0);
     usage_rows(&app.client, 24).await;
     let preview = async |commands: &[&str]| done(&app.gateway, &[&["preview"], commands].concat()).await;
-    for (command, refused) in [
+    for (command, rejected) in [
         ("quota set team:core --budget-usd-per-day 5", 7),
         ("gateway quota set key:search --models 'm*' --tokens-per-month 0.9k", 3),
         ("key update search --rpm 1 --burst-requests 2", 10),
@@ -291,12 +299,12 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
         let previewed = preview(&[command]).await;
         assert_eq!(
             field_by_key(&previewed["keys"], "more_refused"),
-            json!({ "search": refused, "other": 0 }),
+            json!({ "search": rejected, "other": 0 }),
             "{command}: {previewed}"
         );
         assert_eq!(
             (&previewed["is_confirmed"], &previewed["all"]["changed"]["cost_nano_usd"]),
-            (&json!(true), &json!((24 - refused) * 1_000_000_000_u64))
+            (&json!(true), &json!((24 - rejected) * 1_000_000_000_u64))
         );
     }
     let slow = preview(&["pool set m --rpm 120 --burst-requests 1", "key update other --models m"]).await;
@@ -399,7 +407,10 @@ async fn zero_retention_days_disables_recording_and_the_commands_report_it() {
     let app = app().pool("m", |pool| pool).set("usage.decisions_days", 0).start().await.unwrap();
     let reply = ask(&app.client).await;
     usage_rows(&app.client, 1).await;
-    let why = said(&gateway(&app.gateway, &["why", id(&reply)]).await);
-    assert!(why.contains("`gateway usage show req_") && why.contains("`usage.decisions_days` is 0"), "{why}");
+    let explanation = said(&gateway(&app.gateway, &["why", id(&reply)]).await);
+    assert!(
+        explanation.contains("`gateway usage show req_") && explanation.contains("`usage.decisions_days` is 0"),
+        "{explanation}"
+    );
     assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("`usage.decisions_days` is 0"));
 }

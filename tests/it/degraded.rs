@@ -44,11 +44,11 @@ async fn ask(client: &GatewayClient, model: &str) -> ChatReply {
 /// Sends requests from several clients concurrently for `seconds` seconds, and returns the number served for each
 /// client.
 async fn press(clients: &[GatewayClient], seconds: u64) -> Vec<u64> {
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let all = clients.iter().map(|client| async move {
         let senders = (0..4).map(|_| async move {
             let mut served = 0;
-            while clock::elapsed_since(began) < Duration::from_secs(seconds) {
+            while clock::elapsed_since(started) < Duration::from_secs(seconds) {
                 served += u64::from(ask(client, "m").await.status == 200);
             }
             served
@@ -67,12 +67,12 @@ async fn is_cut_off(client: &GatewayClient, mode: &str) {
             ask(client, "m").await;
         }
     };
-    tokio::time::timeout(PATIENCE, cut_off).await.expect("the node finds out that it is alone");
+    tokio::time::timeout(PATIENCE, cut_off).await.expect("the node enters degraded mode");
 }
 
-/// Returns the maximum number of requests that the model's limit can admit since `began_us`.
-fn most(began_us: u64) -> u64 {
-    RATE + (clock::elapsed_since(began_us).as_secs_f64() * RATE as f64) as u64 + 4
+/// Returns the maximum number of requests that the model's limit can admit since `started_us`.
+fn most(started_us: u64) -> u64 {
+    RATE + (clock::elapsed_since(started_us).as_secs_f64() * RATE as f64) as u64 + 4
 }
 
 #[tokio::test]
@@ -84,10 +84,10 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
     let survivor = cluster.clients[0].clone();
     is_cut_off(&survivor, "scheduling_fair_share").await;
     let before = cluster.upstream.stats().requests;
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     press(std::slice::from_ref(&survivor), 6).await;
     let served = cluster.upstream.stats().requests - before;
-    let seconds = clock::elapsed_since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(started).as_secs_f64();
     let rate = SHARE as f64;
     report(&format!("{served} of a share of {rate} a second in {seconds:.1} s"));
     assert!(served as f64 <= rate + rate * seconds + 1.0, "{served} in {seconds}");
@@ -100,12 +100,12 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
     // The new process reads its share from disk, and starts with no accumulated capacity.
     cluster.nodes[0].kill9().await.unwrap();
     let before = cluster.upstream.stats().requests;
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     cluster.nodes[0].restart().await.unwrap();
     cluster.refresh_clients();
     press(&cluster.clients[..1], 4).await;
     let served = cluster.upstream.stats().requests - before;
-    let seconds = clock::elapsed_since(began).as_secs_f64();
+    let seconds = clock::elapsed_since(started).as_secs_f64();
     report(&format!("{served} in {seconds:.1} s since the process was killed"));
     assert!(served as f64 <= rate * seconds + 1.0, "{served} in {seconds}");
     assert!(served as f64 >= 0.5 * rate * 4.0, "{served} in {seconds}");
@@ -123,10 +123,10 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
     let all = async {
         loop {
             let before = cluster.upstream.stats().requests;
-            let began = clock::boot_us();
+            let started = clock::boot_us();
             press(&cluster.clients, 2).await;
             let served = cluster.upstream.stats().requests - before;
-            assert!(served <= most(began), "{served} after {:?}", clock::elapsed_since(began));
+            assert!(served <= most(started), "{served} after {:?}", clock::elapsed_since(started));
             if served >= RATE * 2 * 8 / 10 {
                 return;
             }
@@ -138,7 +138,7 @@ async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart()
 #[tokio::test]
 async fn three_fully_partitioned_nodes_never_exceed_the_limit_in_total() {
     let cluster = shared().await;
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     press(&cluster.clients, 1).await;
     (1..=3).for_each(|node| cluster.isolate(node, true));
     press(&cluster.clients, 4).await;
@@ -147,14 +147,14 @@ async fn three_fully_partitioned_nodes_never_exceed_the_limit_in_total() {
     }
     let served = press(&cluster.clients, 4).await;
     let passed = cluster.upstream.stats().requests;
-    report(&format!("{passed} in {:?}, each alone {served:?} in 4 s", clock::elapsed_since(began)));
-    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+    report(&format!("{passed} in {:?}, each alone {served:?} in 4 s", clock::elapsed_since(started)));
+    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
     assert!(served.iter().all(|&served| served >= SHARE * 4 * 7 / 10), "{served:?}");
     (1..=3).for_each(|node| cluster.isolate(node, false));
     cluster.leader().await.unwrap();
     press(&cluster.clients, 3).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(began), "{passed} after {:?}", clock::elapsed_since(began));
+    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
 }
 
 #[tokio::test]
@@ -171,9 +171,9 @@ async fn without_a_majority_fail_open_serves_all_and_reports_it_and_fail_closed_
         let reply = ask(survivor, "m").await;
         assert_eq!((reply.status, reply.header("x-tokligence-degraded")), (200, "scheduling_fail_open"));
     }
-    let refused = ask(survivor, "closed").await;
-    assert_eq!((refused.status, refused.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
-    assert!(!refused.header("retry-after").is_empty());
+    let rejected = ask(survivor, "closed").await;
+    assert_eq!((rejected.status, rejected.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
+    assert!(!rejected.header("retry-after").is_empty());
     let metrics = survivor.metrics().await.unwrap();
     assert!(metrics.sum("tokligence_admissions_alone_total", &[("mode", "fail_open")]) >= 20.0);
     assert!(cluster.nodes[0].log().contains("WITHOUT LIMITS"));

@@ -23,12 +23,12 @@ async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_n
     let market = market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
     let mut cluster = newcomers(&market).await;
-    let refused = cluster.clients[0].chat(&asks("x")).await.unwrap();
-    assert!(refused.status == 503 && refused.json().to_string().contains("enable --buy"), "{}", refused.json());
+    let rejected = cluster.clients[0].chat(&asks("x")).await.unwrap();
+    assert!(rejected.status == 503 && rejected.json().to_string().contains("enable --buy"), "{}", rejected.json());
     let enable =
         ["marketplace", "enable", "--buy", "--accept-terms", "1", "--email", "ann@example.org", "--name", "Analysis"];
-    let made = gateway(&cluster.nodes[0], &enable).await;
-    assert!(made.status.success() && said(&made).contains("Created an account"), "{}", said(&made));
+    let enabled = gateway(&cluster.nodes[0], &enable).await;
+    assert!(enabled.status.success() && said(&enabled).contains("Created an account"), "{}", said(&enabled));
     let users = market.request("GET", "/users", None, Value::Null).await.unwrap();
     let user = users["users"].as_array().unwrap().iter().find(|user| user["email"] == "ann@example.org").unwrap();
     assert_eq!(user["display_name"], "Analysis");
@@ -129,8 +129,8 @@ async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers(
     served(&cluster.clients[0], "first").await;
     done(&seller.gateway, &["marketplace", "unpublish", "llama"]).await;
     for client in &cluster.clients {
-        let refused = client.chat(&asks("x")).await.unwrap();
-        assert_eq!((refused.status, refused.error_code()), (503, "no_supplier".to_owned()), "{}", refused.json());
+        let rejected = client.chat(&asks("x")).await.unwrap();
+        assert_eq!((rejected.status, rejected.error_code()), (503, "no_supplier".to_owned()), "{}", rejected.json());
     }
 }
 
@@ -163,13 +163,13 @@ async fn a_preempted_response_counts_against_no_budget() {
         // Let the response start, which the buyer cannot see before the first token. An earlier preemption is free too.
         tokio::time::sleep(Duration::from_millis(500)).await;
         // The seller's own request takes the only concurrency permit.
-        let own = crate::rig::begin(&seller.client, asks("own"), &[]);
+        let own_request = crate::rig::begin(&seller.client, asks("own"), &[]);
         let ended = tokio::time::timeout(PATIENCE, bought).await.unwrap().unwrap();
         if let Ok(reply) = ended {
             assert!(stream || reply.status >= 500, "{stream}: {} {}", reply.status, reply.json());
         }
         seller.upstream.wait_arrived(before + 2).await;
-        own.abort();
+        own_request.abort();
         idle(&seller.client).await;
     }
     until(async || all_rows(buyer).await.len() >= paid.len() + 2).await;
@@ -199,8 +199,8 @@ async fn the_marketplace_reads_tier_and_priority_of_a_sellers_keys_at_its_gatewa
     let [id, key] = market.account("seller", 0.0).await.unwrap();
     let [_, other] = market.account("other", 0.0).await.unwrap();
     let path = format!("/users/{id}/keys");
-    let said = market.request("GET", &path, Some(&key), Value::Null).await.unwrap();
-    let nightly = said["keys"].as_array().unwrap().iter().find(|key| key["name"] == "nightly").unwrap();
+    let response = market.request("GET", &path, Some(&key), Value::Null).await.unwrap();
+    let nightly = response["keys"].as_array().unwrap().iter().find(|key| key["name"] == "nightly").unwrap();
     assert_eq!((&nightly["tier"], &nightly["priority"]), (&json!("external"), &json!(7)));
     assert!(market.request("GET", &path, Some(&other), Value::Null).await.is_err());
 }

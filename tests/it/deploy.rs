@@ -88,9 +88,9 @@ fn pod(name: &str, script: &str, environment: &BTreeMap<String, String>, folder:
 #[test]
 fn every_pod_gets_its_node_id_from_its_ordinal_and_a_valid_configuration() {
     let manifests = YamlLoader::load_from_str(&read("deploy/kubernetes/gateway.yaml")).unwrap();
-    let of = |kind: &str| manifests.iter().find(|manifest| manifest["kind"].as_str() == Some(kind)).unwrap();
-    let config = &of("ConfigMap")["data"];
-    let set = &of("StatefulSet")["spec"];
+    let find_manifest = |kind: &str| manifests.iter().find(|manifest| manifest["kind"].as_str() == Some(kind)).unwrap();
+    let config = &find_manifest("ConfigMap")["data"];
+    let set = &find_manifest("StatefulSet")["spec"];
     let pods = &set["template"]["spec"];
     let container = &pods["containers"][0];
     let variables = container["env"].as_vec().unwrap().iter();

@@ -17,8 +17,8 @@ pub(crate) async fn health(client: &GatewayClient) -> Value {
 async fn findings(nodes: &[GatewayProcess]) -> Vec<Value> {
     let endpoints = nodes.iter().map(GatewayProcess::base_url).collect::<Vec<_>>().join(",");
     let key = nodes[0].admin_key().unwrap();
-    let ran = run(&["doctor", "--output", "json", "--endpoint", &endpoints, "--admin-key", &key]).await;
-    serde_json::from_slice(&ran.stdout).unwrap_or_else(|_| panic!("{}", said(&ran)))
+    let output = run(&["doctor", "--output", "json", "--endpoint", &endpoints, "--admin-key", &key]).await;
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)))
 }
 
 /// Isolates a node, leaves it isolated, and asserts that both sides report it. Another cluster test calls this

@@ -91,9 +91,9 @@ fn read_openai(reply: &ChatReply, stream: bool) -> Read {
     let mut calls: Vec<(String, String)> = Vec::new();
     for chunk in chunks {
         let choice = &chunk["choices"][0];
-        let said = if stream { &choice["delta"] } else { &choice["message"] };
-        read.text += said["content"].as_str().unwrap_or_default();
-        for (place, call) in said["tool_calls"].as_array().into_iter().flatten().enumerate() {
+        let message = if stream { &choice["delta"] } else { &choice["message"] };
+        read.text += message["content"].as_str().unwrap_or_default();
+        for (place, call) in message["tool_calls"].as_array().into_iter().flatten().enumerate() {
             let index = call["index"].as_u64().map_or(place, |index| index as usize);
             if calls.len() <= index {
                 calls.push((call["function"]["name"].as_str().unwrap().to_owned(), String::new()));
@@ -484,8 +484,8 @@ async fn a_client_gets_keepalives_on_an_idle_stream_and_chunks_without_delay() {
         }
     }
     // OpenAI reports input tokens only at the end of the stream.
-    let told = events(&send(&app, "anthropic", "openai", true).await);
-    let started = told.iter().find(|event| event["type"] == "message_start").unwrap();
+    let stream_events = events(&send(&app, "anthropic", "openai", true).await);
+    let started = stream_events.iter().find(|event| event["type"] == "message_start").unwrap();
     assert!(number(&started["message"]["usage"]["input_tokens"]) > 0, "{started}");
 }
 
@@ -523,7 +523,7 @@ async fn a_base_url_works_with_or_without_a_version_suffix() {
             assert_eq!(read(client, &got, false).text.matches("word").count(), 1, "{path}");
         }
     }
-    let refused = app.client.with_key("tok_wrong");
-    let got = refused.send(refused.request(Method::POST, "/messages").body("{}")).await.unwrap();
+    let rejected = app.client.with_key("tok_wrong");
+    let got = rejected.send(rejected.request(Method::POST, "/messages").body("{}")).await.unwrap();
     assert_eq!((got.status, &got.json()["error"]["type"]), (401, &json!("authentication_error")));
 }

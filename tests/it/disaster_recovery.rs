@@ -25,7 +25,7 @@ async fn until_served(client: &GatewayClient) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, served).await.expect("it serves");
+    tokio::time::timeout(PATIENCE, served).await.expect("the node serves requests");
 }
 
 /// Starts three nodes with a pool limit that exists only in the ledger: a burst of 5 requests, and then one per minute.
@@ -57,7 +57,7 @@ fn client_of(process: &GatewayProcess, key: &str) -> GatewayClient {
 #[tokio::test]
 async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_same_digest() {
     let mut cluster = three().await;
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     assert_eq!(left_of_few(&cluster.clients[1]).await, 5);
     let file = cluster.dir().join("ledger.backup");
     let taken = done(&cluster.nodes[2], &["cluster", "backup", text(&file)]).await;
@@ -71,16 +71,16 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     let at = file_of(&cluster, "restored.toml", &config);
     let restore = ["cluster", "restore", text(&file), "--config", text(&at)];
     // The restore is rejected while the old cluster is running, because both clusters would admit the full limit.
-    let refused = gateway(&cluster.nodes[0], &restore).await;
-    assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains("of the old cluster is still running at"), "{}", said(&refused));
+    let rejected = gateway(&cluster.nodes[0], &restore).await;
+    assert_eq!(rejected.status.code(), Some(6), "{}", said(&rejected));
+    assert!(said(&rejected).contains("of the old cluster is still running at"), "{}", said(&rejected));
     assert!(!data.exists());
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
-    let ran = tokio::process::Command::new(GATEWAY).args(restore).args(["--output", "json"]).output().await.unwrap();
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-    let restored: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let output = tokio::process::Command::new(GATEWAY).args(restore).args(["--output", "json"]).output().await.unwrap();
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
     for field in ["digest", "index", "term"] {
         assert_eq!(restored[field], taken[field]);
     }
@@ -97,13 +97,13 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     // The limit comes from the ledger, not from the file, and its usage is preserved. One request is refilled per
     // minute.
     let left = left_of_few(&client).await as u64;
-    assert!(left <= 1 + clock::elapsed_since(began_us).as_secs() / 60, "{left}");
+    assert!(left <= 1 + clock::elapsed_since(started_us).as_secs() / 60, "{left}");
 }
 
 #[tokio::test]
 async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     let mut cluster = three().await;
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     assert_eq!(left_of_few(&cluster.clients[1]).await, 5);
     let key = cluster.clients[0].key().to_owned();
     let before = cluster.clients[2].admin(reqwest::Method::GET, "/pools", None).await.unwrap().1;
@@ -111,9 +111,9 @@ async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     let at = file_of(&cluster, "n3.toml", &config);
     let plan = ["cluster", "recover", "--config", text(&at)];
     // The node is running, so no other process may use its data.
-    let refused = gateway(&cluster.nodes[2], &plan).await;
-    assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
-    assert!(said(&refused).contains("in use by another process"), "{}", said(&refused));
+    let rejected = gateway(&cluster.nodes[2], &plan).await;
+    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
+    assert!(said(&rejected).contains("in use by another process"), "{}", said(&rejected));
     cluster.nodes[2].kill9().await.unwrap();
     let apply = [&plan[..], &["--apply", "--yes"]].concat();
     // The other nodes still exist, so there is nothing to recover.
@@ -145,7 +145,7 @@ async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     };
     assert_eq!(limits(&before), limits(&after));
     let left = left_of_few(&client).await as u64;
-    assert!(left <= 1 + clock::elapsed_since(began_us).as_secs() / 60, "{left}: what was used before stays used");
+    assert!(left <= 1 + clock::elapsed_since(started_us).as_secs() / 60, "{left}: what was used before stays used");
     join(&cluster, &cluster.nodes[2], 4).await;
 }
 

@@ -175,7 +175,7 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
         let header = Some(("authorization".to_owned(), format!("Bearer {key}")));
         Rule { header, ..Rule::match_all(reply) }
     };
-    let refuses = |key: &str| Script::default().rule(with(key, Reply::status(401).head_delay(FAR)));
+    let rejecting = |key: &str| Script::default().rule(with(key, Reply::status(401).head_delay(FAR)));
     let app = app().pool("m", |pool| pool.set("api_key", "sk-old")).start().await.unwrap();
     let endpoint = app.gateway.base_url();
     let admin_key = app.gateway.admin_key().unwrap();
@@ -185,13 +185,13 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
     assert!(set.wait().await.unwrap().success());
 
     // The second iteration tests the reverse case, in which the provider accepts only the new key.
-    for refused in ["sk-new", "sk-old"] {
-        app.upstream.set(refuses(refused));
+    for rejected_key in ["sk-new", "sk-old"] {
+        app.upstream.set(rejecting(rejected_key));
         app.upstream.clear();
         for _ in 0..3 {
             let reply = app.client.chat(&sized("m", "x", 50)).await.unwrap();
-            assert_eq!(reply.status, 200, "{refused}: {}", reply.json());
+            assert_eq!(reply.status, 200, "{rejected_key}: {}", reply.json());
         }
-        assert_eq!(app.upstream.stats().requests, 4, "{refused} is tried once");
+        assert_eq!(app.upstream.stats().requests, 4, "{rejected_key} is tried once");
     }
 }

@@ -12,20 +12,20 @@ use support::{ClusterBuilder, Config, GatewayBuilder, GatewayClient, GatewayProc
 /// Waits until the first issue that `gateway doctor` reports is of type `kind`, and returns that issue.
 pub(crate) async fn says_first(node: &GatewayProcess, kind: &str) -> Value {
     let mut last = String::new();
-    let asked = async {
+    let poll = async {
         loop {
-            let ran = gateway(node, &["doctor", "--output", "json"]).await;
-            last = said(&ran);
-            let found: Value = serde_json::from_slice(&ran.stdout).unwrap_or_default();
+            let output = gateway(node, &["doctor", "--output", "json"]).await;
+            last = said(&output);
+            let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             if found[0]["kind"] == kind {
-                assert_eq!(ran.status.code(), Some(3));
+                assert_eq!(output.status.code(), Some(3));
                 return found[0].clone();
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let found = tokio::time::timeout(PATIENCE, asked).await;
-    found.unwrap_or_else(|_| panic!("it never said {kind} first: {last}"))
+    let found = tokio::time::timeout(PATIENCE, poll).await;
+    found.unwrap_or_else(|_| panic!("{kind} was never the first issue: {last}"))
 }
 
 async fn ask(client: &GatewayClient) -> u16 {
@@ -36,8 +36,8 @@ async fn ask(client: &GatewayClient) -> u16 {
 async fn a_healthy_cluster_has_no_findings() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     assert_eq!(ask(&app.client).await, 200);
-    let ran = gateway(&app.gateway, &["doctor"]).await;
-    assert_eq!((ran.status.code(), said(&ran).trim()), (Some(0), "No active issues."));
+    let output = gateway(&app.gateway, &["doctor"]).await;
+    assert_eq!((output.status.code(), said(&output).trim()), (Some(0), "No active issues."));
 }
 
 #[tokio::test]
@@ -186,7 +186,7 @@ async fn a_full_disk_is_reported_by_the_affected_node() {
     std::fs::write(&start, within).unwrap();
     std::fs::set_permissions(&start, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mount = ["--map-root-user", "--mount", "mount", "-t", "tmpfs", "tmpfs"];
-    if !Command::new("unshare").args(mount).arg(&data).output().is_ok_and(|ran| ran.status.success()) {
+    if !Command::new("unshare").args(mount).arg(&data).output().is_ok_and(|output| output.status.success()) {
         return support::skip_without("mount privileges");
     }
     let config = Config::one_node(&data, "adm_full").pool(Pool::new("m", "").set("dialect", "loopback"));
@@ -273,8 +273,8 @@ async fn a_failed_request_is_found_by_the_id_that_its_client_received() {
 async fn a_second_cluster_on_one_database_is_rejected_before_it_serves() {
     let stores = Stores::start();
     let first = stores.app().start().await.unwrap();
-    let refused = stores.app().start().await.err().map(|error| format!("{error:?}")).unwrap_or_default();
-    assert!(refused.contains("is running and uses the same database"), "{refused}");
+    let rejected = stores.app().start().await.err().map(|error| format!("{error:?}")).unwrap_or_default();
+    assert!(rejected.contains("is running and uses the same database"), "{rejected}");
     assert_eq!(ask(&first.client).await, 200);
     assert_eq!(gateway(&first.gateway, &["doctor"]).await.status.code(), Some(0));
 }

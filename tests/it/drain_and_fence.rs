@@ -18,9 +18,9 @@ async fn a_drained_node_finishes_requests_transfers_leadership_and_leaves_withou
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000).concurrent(6));
     let mut cluster = builder.script(Reply::tokens(1).held()).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
-    let own = cluster.clients[leader - 1].clone();
+    let leader_client = cluster.clients[leader - 1].clone();
     let other = cluster.clients[leader % 3].clone();
-    let running: Vec<_> = (0..3).map(|_| begin(&own, sized("m", "x", 50), &[])).collect();
+    let running: Vec<_> = (0..3).map(|_| begin(&leader_client, sized("m", "x", 50), &[])).collect();
     until(async || cluster.upstream.stats().in_flight == 3).await;
 
     let id = leader.to_string();
@@ -29,9 +29,9 @@ async fn a_drained_node_finishes_requests_transfers_leadership_and_leaves_withou
     let begun = gateway(at, &["cluster", "drain", &id, "--wait", "300ms"]).await;
     assert_eq!(begun.status.code(), Some(3), "{}", said(&begun));
     assert!(said(&begun).contains("up, draining"), "{}", said(&begun));
-    until(async || !is_ready(&own).await).await;
+    until(async || !is_ready(&leader_client).await).await;
     // Requests that still reach the node are served, and the cluster-wide limit of 6 concurrent requests holds.
-    let late = begin(&own, sized("m", "late", 50), &[]);
+    let late = begin(&leader_client, sized("m", "late", 50), &[]);
     until(async || cluster.upstream.stats().in_flight == 4).await;
     cluster.upstream.release(4);
     assert!(replies(running).await.iter().all(|reply| reply.status == 200));
@@ -43,7 +43,7 @@ async fn a_drained_node_finishes_requests_transfers_leadership_and_leaves_withou
     // A drain can be undone.
     let back = done(at, &["cluster", "drain", &id, "--undo"]).await;
     assert_eq!(part(&back, leader as u64), None);
-    until(async || is_ready(&own).await).await;
+    until(async || is_ready(&leader_client).await).await;
 
     done(at, &["cluster", "drain", &id]).await;
     let removed = done(at, &["cluster", "remove", &id, "--yes"]).await;
@@ -80,9 +80,13 @@ async fn fencing_a_dead_node_immediately_releases_its_permits_and_share() {
     cluster.leader().await.unwrap();
     until(async || cluster.upstream.stats().in_flight == 0).await;
     // The command fails without a typed confirmation of the node's name.
-    let asked = gateway(&cluster.nodes[0], &fence).await;
-    assert_eq!(asked.status.code(), Some(1), "{}", said(&asked));
-    assert!(said(&asked).contains("its process and its upstream requests have stopped"), "{}", said(&asked));
+    let unconfirmed = gateway(&cluster.nodes[0], &fence).await;
+    assert_eq!(unconfirmed.status.code(), Some(1), "{}", said(&unconfirmed));
+    assert!(
+        said(&unconfirmed).contains("its process and its upstream requests have stopped"),
+        "{}",
+        said(&unconfirmed)
+    );
 
     let fenced = done(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
     assert_eq!(part(&fenced, 3), Some("fenced"));

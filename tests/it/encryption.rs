@@ -9,12 +9,12 @@ use std::path::Path;
 use support::{GatewayBuilder, GatewayClient};
 
 /// Returns every file under `folder` that contains `text`.
-fn with_text(folder: &Path, text: &str) -> Vec<String> {
+fn files_containing(folder: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            found.extend(with_text(&path, text));
+            found.extend(files_containing(&path, text));
         } else if std::fs::read(&path).unwrap_or_default().windows(text.len()).any(|part| part == text.as_bytes()) {
             found.push(path.display().to_string());
         }
@@ -41,10 +41,10 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     let (replayed, first) = kept_answer(&app.client).await;
     assert_eq!(replayed, "");
     let body = json!({ "model": "m", "input": "hello", "store": true });
-    let made = app.client.request(Method::POST, "/v1/responses").json(&body).send().await.unwrap();
-    let made: Value = made.json().await.unwrap();
+    let created = app.client.request(Method::POST, "/v1/responses").json(&body).send().await.unwrap();
+    let created: Value = created.json().await.unwrap();
     for secret in ["hunter2", "nobody else is to read"] {
-        assert_eq!(with_text(app.gateway.data_dir(), secret), Vec::<String>::new(), "{secret}");
+        assert_eq!(files_containing(app.gateway.data_dir(), secret), Vec::<String>::new(), "{secret}");
     }
 
     let config = app.gateway.config().unwrap().clone();
@@ -58,7 +58,7 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     let client = GatewayClient::new(&app.gateway.base_url(), app.client.key(), app.client.admin_key());
     let (replayed, again) = kept_answer(&client).await;
     assert!(replayed.starts_with("req_") && again == first, "{replayed}");
-    let path = format!("/v1/responses/{}", made["id"].as_str().unwrap());
+    let path = format!("/v1/responses/{}", created["id"].as_str().unwrap());
     let read: Value = client.request(Method::GET, &path).send().await.unwrap().json().await.unwrap();
     assert!(read.to_string().contains("what nobody else is to read"), "{read}");
     assert_eq!(client.chat(&sized("own", "x", 40)).await.unwrap().status, 200);
@@ -82,7 +82,7 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     done(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", &at("sk")]).await;
     let seals = ["--passphrase-file", &at("passphrase")];
     done(&app.gateway, &[&["cluster", "backup", &at("a.backup")], &seals[..]].concat()).await;
-    assert_eq!(with_text(dir.path(), "hunter2"), [at("sk")]);
+    assert_eq!(files_containing(dir.path(), "hunter2"), [at("sk")]);
 
     let config =
         app.gateway.config().unwrap().clone().set("node.data_dir", at("data")).set("seal.key", "a key of its own");
@@ -99,5 +99,5 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     assert!(restored.status.success(), "{}", said(&restored));
     let node = GatewayBuilder::serve(GATEWAYD, at("data"), config).start().await.unwrap();
     until(async || said(&gateway(&node, &["model", "list"]).await).contains("own")).await;
-    assert_eq!(with_text(Path::new(&at("data")), "hunter2"), Vec::<String>::new());
+    assert_eq!(files_containing(Path::new(&at("data")), "hunter2"), Vec::<String>::new());
 }

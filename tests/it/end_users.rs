@@ -30,8 +30,8 @@ async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
         all.iter().filter(|reply| reply.status == 200).count()
     };
     assert_eq!([served("ann@example.com").await, served("Ann@Example.com").await, served("<b>/bob").await], [4, 0, 4]);
-    let refused = String::from_utf8_lossy(&ask(&clients[1], "ann@example.com").await.body).into_owned();
-    assert!(refused.contains("You have exhausted your daily quota of 4 requests. Your quota resets at"), "{refused}");
+    let rejected = String::from_utf8_lossy(&ask(&clients[1], "ann@example.com").await.body).into_owned();
+    assert!(rejected.contains("You have exhausted your daily quota of 4 requests. Your quota resets at"), "{rejected}");
     assert_eq!(ask(&cluster.clients[0], "ann@example.com").await.status, 200, "a key that is not marked names nobody");
     assert_eq!(ask(&clients[0], &"x".repeat(300)).await.status, 400);
 
@@ -65,16 +65,16 @@ async fn the_end_user_identity_is_not_sent_to_providers() {
     assert_eq!(by_header.chat_with(&body, &[(HEADER, "ann@example.com")]).await.unwrap().status, 200);
     assert_eq!(app.client.chat_with(&body, &[(HEADER, "ann@example.com")]).await.unwrap().status, 200);
     let calls = app.upstream.calls();
-    let told = calls
+    let forwarded = calls
         .iter()
         .map(|call| (call.json().to_string().contains("bob-17"), call.header("x-openwebui-user-email").is_some()));
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        forwarded.collect::<Vec<_>>(),
         [(false, false), (false, false), (true, true)],
         "the last key names no people"
     );
-    let people = done(&app.gateway, &["user", "list"]).await;
-    let names: Vec<&Value> = people.as_array().unwrap().iter().map(|person| &person["name"]).collect();
+    let users = done(&app.gateway, &["user", "list"]).await;
+    let names: Vec<&Value> = users.as_array().unwrap().iter().map(|person| &person["name"]).collect();
     assert_eq!(names, ["bob-17 (libre)", "ann@example.com (webui)"]);
 }
 
@@ -104,25 +104,29 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
         .await;
         done(node, &["user", "update", "Quixote", "--name", "Don Quixote", "--email", "quixote@new.example"]).await;
         done(node, &["quota", "set", "user:Don Quixote", "--models", "m", "--budget-usd", "5"]).await;
-        let own =
+        let user_client =
             client_with(&app, json!({ "name": "quixotes-laptop", "user": "Don Quixote", "scopes": ["chat", "admin"] }))
                 .await;
-        let as_lead = GatewayClient::new(&node.base_url(), own.key(), own.key());
+        let as_lead = GatewayClient::new(&node.base_url(), user_client.key(), user_client.key());
         as_lead.create_key(&json!({ "name": "made-by-the-lead" })).await.unwrap();
         for tag in ["Quixote@new.example", "quixote@new.example", "project 7"] {
-            assert_eq!(own.chat_with(&sized("m", "x", 30), &[("x-tokligence-tag", tag)]).await.unwrap().status, 200);
+            assert_eq!(
+                user_client.chat_with(&sized("m", "x", 30), &[("x-tokligence-tag", tag)]).await.unwrap().status,
+                200
+            );
         }
         usage_rows(&app.client, 3).await;
         let before = done(node, &["usage", "export", "--by", "team,model"]).await;
 
-        let asked = said(&gateway(node, &["user", "remove", "Don Quixote"]).await);
+        let unconfirmed = said(&gateway(node, &["user", "remove", "Don Quixote"]).await);
         assert!(
-            asked.contains("will be revoked: quixotes-laptop") && asked.contains("has seen): shop, made-by-the-lead"),
-            "{asked}"
+            unconfirmed.contains("will be revoked: quixotes-laptop")
+                && unconfirmed.contains("has seen): shop, made-by-the-lead"),
+            "{unconfirmed}"
         );
         done(node, &["user", "forget", "quixote@new.example", "--yes"]).await;
         assert_eq!(done(node, &["usage", "export", "--by", "team,model"]).await, before);
-        assert_eq!(own.chat(&sized("m", "x", 30)).await.unwrap().status, 401);
+        assert_eq!(user_client.chat(&sized("m", "x", 30)).await.unwrap().status, 401);
         let mut all = if is_server { stores.postgres.dump("gateway").unwrap() } else { String::new() };
         for args in
             [&["audit"][..], &["key", "list"], &["usage", "export"], &["usage", "export", "--by", "user,key,tag"]]
@@ -145,34 +149,34 @@ async fn a_rejection_distinguishes_an_exhausted_quota_from_an_oversized_request(
     admin(Method::PUT, "/profiles/chat", budget).await;
     let chat = client_with(&app, json!({ "name": "webui", "people_by": HEADER, "people_profile": "chat" })).await;
     let plain = client_with(&app, json!({ "name": "plain", "profile": "chat" })).await;
-    let told = async |client: &GatewayClient, tokens: u64| {
+    let rejection_for = async |client: &GatewayClient, tokens: u64| {
         let reply = client.chat_with(&sized("m", "x", tokens), &[(HEADER, "ann")]).await.unwrap();
         assert_eq!(reply.status, 429, "{reply:?}");
         reply.json()["error"]["message"].as_str().unwrap().to_owned()
     };
-    let said = told(&chat, 250).await;
+    let message = rejection_for(&chat, 250).await;
     assert!(
-        said.starts_with("You have a monthly budget of $2.00, but this conversation needs at least $2.50."),
-        "{said}"
+        message.starts_with("You have a monthly budget of $2.00, but this conversation needs at least $2.50."),
+        "{message}"
     );
-    let said = told(&plain, 250).await;
-    assert!(said.contains("this request alone needs at least $2.50.") && !said.contains("resets"), "{said}");
+    let message = rejection_for(&plain, 250).await;
+    assert!(message.contains("this request alone needs at least $2.50.") && !message.contains("resets"), "{message}");
     for scope in ["key:plain", "user:ann%20(webui)"] {
         let used = json!({ "quota": "budget_nano_usd", "delta": 1_600_000_000_u64 });
         assert_eq!(admin(Method::POST, &format!("/quotas/{scope}/adjust"), used).await.0, 200);
     }
-    let said = told(&chat, 100).await;
+    let message = rejection_for(&chat, 100).await;
     assert!(
-        said.starts_with(
+        message.starts_with(
             "You have $0.40 left of your monthly budget of $2.00, but this conversation needs at least $1.00. Your budget resets"
         ),
-        "{said}"
+        "{message}"
     );
-    let said = told(&plain, 100).await;
+    let message = rejection_for(&plain, 100).await;
     assert!(
-        said.contains(
+        message.contains(
             "has $0.40 left of the monthly budget of $2.00, but this request needs at least $1.00. The budget resets"
         ),
-        "{said}"
+        "{message}"
     );
 }

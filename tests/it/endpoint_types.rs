@@ -66,12 +66,21 @@ async fn hear(client: &GatewayClient, file: &[u8], fields: &[(&str, &str)]) -> C
     client.send(form(client, "/v1/audio/transcriptions", ("file", file), &fields)).await.unwrap()
 }
 
-/// Returns a WAV file whose header declares `said_ms` milliseconds and that contains `has_ms` milliseconds of audio.
-pub(crate) fn wav(said_ms: u32, has_ms: usize) -> Vec<u8> {
+/// Returns a WAV file whose header declares a duration of `declared_ms` and that contains `actual_ms` of audio.
+pub(crate) fn wav(declared_ms: u32, actual_ms: usize) -> Vec<u8> {
     let numbers = [16, 1 | 1 << 16, 16_000, 32_000, 2 | 16 << 16].map(u32::to_le_bytes).concat();
-    let said = said_ms * 32;
-    let sound = vec![1; has_ms * 32];
-    [b"RIFF", &(36 + said).to_le_bytes()[..], b"WAVEfmt ", &numbers, b"data", &said.to_le_bytes(), &sound].concat()
+    let declared_bytes = declared_ms * 32;
+    let audio = vec![1; actual_ms * 32];
+    [
+        b"RIFF",
+        &(36 + declared_bytes).to_le_bytes()[..],
+        b"WAVEfmt ",
+        &numbers,
+        b"data",
+        &declared_bytes.to_le_bytes(),
+        &audio,
+    ]
+    .concat()
 }
 
 /// Returns the endpoint type, units, cost and `incomplete` mark from the usage record of `reply`.
@@ -241,15 +250,15 @@ async fn a_budget_reserves_the_worst_case_and_rejects_unpriced_requests_with_a_f
     // The remaining two cents pay for 200 seconds.
     assert_eq!(hear(&client, &wav(201_000, 201_000), &[]).await.error_code(), "insufficient_quota");
     assert_eq!(hear(&client, &wav(100_000, 100_000), &[]).await.status, 200);
-    assert_eq!(provider.got().len(), 2, "what is refused is not sent");
+    assert_eq!(provider.got().len(), 2, "rejected requests are not forwarded");
 
     // A price in a different unit does not count as a price.
     for model in ["unpriced", "whisper"] {
         assert_eq!(draw(model, 1).await.error_code(), "model_without_price");
     }
-    let refused = draw("unpriced", 1).await.json();
+    let rejected = draw("unpriced", 1).await.json();
     let command =
-        refused["error"]["message"].as_str().unwrap().split('`').find(|part| part.starts_with("gateway ")).unwrap();
+        rejected["error"]["message"].as_str().unwrap().split('`').find(|part| part.starts_with("gateway ")).unwrap();
     let cheaper = command.replace("0.04", "0.01");
     done(&app, &cheaper.split(' ').skip(1).collect::<Vec<_>>()).await;
     assert_eq!(billed(&app, &draw("unpriced", 1).await).await, json!(["images", "images=1", 10_000_000, null]));
@@ -282,26 +291,29 @@ async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     done(&app, &["firewall", "set", "email", "redact"]).await;
-    let said = "write to ann@example.com";
+    let prompt = "write to ann@example.com";
     let texts = |reply: &ChatReply, pointer: &str| -> String {
         let events = String::from_utf8_lossy(&reply.body).into_owned();
         let events = events.lines().filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
         events.filter_map(|event| event.pointer(pointer)?.as_str().map(str::to_owned)).collect()
     };
     let completed =
-        post(&app.client, "/v1/completions", &json!({"model": "tokens", "prompt": said, "stream": true})).await;
-    assert_eq!(texts(&completed, "/choices/0/text"), said);
-    assert_eq!(texts(&hear(&app.client, &wav(9, 9), &[("prompt", said), ("stream", "true")]).await, "/delta"), said);
-    assert_eq!(hear(&app.client, &wav(9, 9), &[("prompt", said), ("response_format", "text")]).await.body, said);
-    let drawn = post(&app.client, "/v1/images/generations", &json!({"model": "painter", "prompt": said})).await;
-    assert_eq!(drawn.json()["data"][0], json!({"b64_json": "AAAA", "revised_prompt": said}));
-    post(&app.client, "/v1/rerank", &json!({"model": "cohere", "query": "q", "documents": [{"text": said}]})).await;
+        post(&app.client, "/v1/completions", &json!({"model": "tokens", "prompt": prompt, "stream": true})).await;
+    assert_eq!(texts(&completed, "/choices/0/text"), prompt);
+    assert_eq!(
+        texts(&hear(&app.client, &wav(9, 9), &[("prompt", prompt), ("stream", "true")]).await, "/delta"),
+        prompt
+    );
+    assert_eq!(hear(&app.client, &wav(9, 9), &[("prompt", prompt), ("response_format", "text")]).await.body, prompt);
+    let drawn = post(&app.client, "/v1/images/generations", &json!({"model": "painter", "prompt": prompt})).await;
+    assert_eq!(drawn.json()["data"][0], json!({"b64_json": "AAAA", "revised_prompt": prompt}));
+    post(&app.client, "/v1/rerank", &json!({"model": "cohere", "query": "q", "documents": [{"text": prompt}]})).await;
     let got = json!(provider.got()).to_string();
     assert!(got.matches("write to").count() == 5 && !got.contains("ann"), "{got}");
 
     let again = async |file: &[u8]| {
-        let asked = form(&app.client, "/v1/audio/transcriptions", ("file", file), &[("model", "whisper")]);
-        app.client.send(asked.header("idempotency-key", "once")).await.unwrap()
+        let upload = form(&app.client, "/v1/audio/transcriptions", ("file", file), &[("model", "whisper")]);
+        app.client.send(upload.header("idempotency-key", "once")).await.unwrap()
     };
     assert_eq!((again(b"one").await.status, again(b"one").await.status, provider.got().len()), (200, 200, 6));
     assert_eq!(again(b"two").await.error_code(), "idempotency_key_reused");
@@ -310,7 +322,7 @@ async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged
     let speak = async |input: &str| {
         post(&app.client, "/v1/audio/speech", &json!({"model": "voice", "input": input})).await.status
     };
-    assert_eq!((speak(said).await, speak("hello").await), (400, 200));
+    assert_eq!((speak(prompt).await, speak("hello").await), (400, 200));
     assert_eq!(hear(&app.client, &wav(9, 9), &[]).await.error_code(), "firewall_blocked");
 }
 

@@ -49,8 +49,8 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
     let first = async {
         for rps in 1_001.. {
             done(&cluster.nodes[2], &["pool", "set", "m", "--rps", &rps.to_string()]).await;
-            let heard = tokio::time::timeout(Duration::from_millis(500), lines.next_line()).await;
-            if let Ok(line) = heard {
+            let next_line = tokio::time::timeout(Duration::from_millis(500), lines.next_line()).await;
+            if let Ok(line) = next_line {
                 return serde_json::from_str::<Value>(&line.unwrap().unwrap()).unwrap();
             }
         }
@@ -63,16 +63,16 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
 
     // Every node returns the same events from that index on.
     let from = event["index"].to_string();
-    let mut told = Vec::new();
+    let mut per_node = Vec::new();
     for node in &cluster.nodes {
         let args = ["events", "tail", "--from", &from, "--only", "change_pool", "--once", "--output", "json"];
-        let ran = gateway(node, &args).await;
-        assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-        let lines = json_lines(&ran.stdout);
+        let output = gateway(node, &args).await;
+        assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+        let lines = json_lines(&output.stdout);
         assert_eq!(lines[0]["ops"], event["ops"]);
-        told.push(lines.iter().map(|line| (line["index"].clone(), line["ops"].clone())).collect::<Vec<_>>());
+        per_node.push(lines.iter().map(|line| (line["index"].clone(), line["ops"].clone())).collect::<Vec<_>>());
     }
-    assert!(told.iter().all(|events| *events == told[0]));
+    assert!(per_node.iter().all(|events| *events == per_node[0]));
     let table = gateway(&cluster.nodes[0], &["events", "tail", "--from", &from, "--once"]).await;
     assert!(said(&table).contains("change_pool"), "{}", said(&table));
 }

@@ -10,13 +10,13 @@ const BURST: u64 = 60;
 /// Sends at least 300 requests through all nodes without pausing, and stops well past a whole second. Returns the
 /// number of requests sent and the whole seconds elapsed.
 async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let mut sent = 0;
     let mut until = Duration::from_millis(4_600);
     loop {
         let senders = clients.iter().chain(clients).map(|client| async move {
             let mut sent = 0;
-            while clock::elapsed_since(began) < until {
+            while clock::elapsed_since(started) < until {
                 let reply = client.chat_with(&sized("m", "x", 50), &[("x-tokligence-timeout-ms", "50")]).await.unwrap();
                 assert!([200, 429].contains(&reply.status), "{}", reply.json());
                 sent += 1;
@@ -24,7 +24,7 @@ async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
             sent
         });
         sent += futures_util::future::join_all(senders).await.into_iter().sum::<u64>();
-        let elapsed = clock::elapsed_since(began);
+        let elapsed = clock::elapsed_since(started);
         // If the machine stalled at the wrong moment, continue for another second.
         if sent >= 300 && elapsed.subsec_millis() >= 600 {
             return (sent, elapsed.as_secs());

@@ -4,11 +4,11 @@ use crate::command::{gateway, run, said};
 use crate::rig::{GATEWAYD, until};
 use support::ClusterBuilder;
 
-/// Runs a command, and checks its exit code and that its output contains the helpful message `sentence`.
-async fn ends(args: &[&str], code: i32, sentence: &str) {
-    let ran = run(args).await;
-    assert_eq!(ran.status.code(), Some(code), "{args:?}: {}", said(&ran));
-    assert!(said(&ran).contains(sentence), "{args:?}: {}", said(&ran));
+/// Runs a command, and checks its exit code and that its output contains `message`.
+async fn ends(args: &[&str], code: i32, message: &str) {
+    let output = run(args).await;
+    assert_eq!(output.status.code(), Some(code), "{args:?}: {}", said(&output));
+    assert!(said(&output).contains(message), "{args:?}: {}", said(&output));
 }
 
 #[tokio::test]
@@ -20,21 +20,21 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
         let args: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();
         [args, vec!["--endpoint".into(), endpoints.to_owned(), "--admin-key".into(), key.clone()]].concat()
     };
-    let ends_at = async |args: &[&'static str], endpoints: &str, code: i32, sentence: &str| {
+    let ends_at = async |args: &[&'static str], endpoints: &str, code: i32, message: &str| {
         let args = at(args, endpoints);
-        ends(&args.iter().map(String::as_str).collect::<Vec<_>>(), code, sentence).await;
+        ends(&args.iter().map(String::as_str).collect::<Vec<_>>(), code, message).await;
     };
-    let nobody = "http://127.0.0.1:1";
+    let closed_port = "http://127.0.0.1:1";
 
     // Exit code 0: a write reaches the leader from any endpoint, and moves on to the next endpoint if one is down.
     for url in &urls {
-        ends_at(&["pool", "set", "m", "--rps", "90"], &format!("{nobody},{url}"), 0, "90/s").await;
+        ends_at(&["pool", "set", "m", "--rps", "90"], &format!("{closed_port},{url}"), 0, "90/s").await;
     }
     ends_at(&["pool", "set", "n", "--rps", "90"], &urls[0], 1, "Model \"n\" was not found").await;
     ends_at(&["pool", "rm", "m"], &urls[0], 1, "not confirmed, so nothing was changed").await;
     ends_at(&["pool", "set", "m"], &urls[0], 2, "--rps").await;
     ends_at(&["pool", "list"], "127.0.0.1:8081", 2, "must be an http:// or https:// URL").await;
-    ends_at(&["pool", "list"], nobody, 4, "Could not connect to the gateway at http://127.0.0.1:1").await;
+    ends_at(&["pool", "list"], closed_port, 4, "Could not connect to the gateway at http://127.0.0.1:1").await;
     ends_at(&["key", "create", "--name", "twice"], &urls[1], 0, "twice").await;
     ends_at(&["key", "create", "--name", "twice"], &urls[2], 6, "name").await;
     ends(

@@ -10,11 +10,11 @@ const LOAD: u32 = 50;
 
 /// Sends `LOAD` requests per second to `nodes` in turn, without waiting for responses. Returns the longest admission
 /// wait that the gateways reported.
-async fn longest_wait_ms(cluster: &Cluster, nodes: &[usize], lasts: Duration) -> f64 {
-    let began = tokio::time::Instant::now();
+async fn longest_wait_ms(cluster: &Cluster, nodes: &[usize], duration: Duration) -> f64 {
+    let started = tokio::time::Instant::now();
     let mut pending = Vec::new();
-    for at in 0..LOAD * u32::try_from(lasts.as_secs()).unwrap() {
-        tokio::time::sleep_until(began + Duration::from_secs(1) * at / LOAD).await;
+    for at in 0..LOAD * u32::try_from(duration.as_secs()).unwrap() {
+        tokio::time::sleep_until(started + Duration::from_secs(1) * at / LOAD).await;
         let node = nodes[at as usize % nodes.len()];
         pending.push(begin(&cluster.clients[node - 1], sized("m", "x", 60), &[]));
     }
@@ -36,12 +36,12 @@ async fn no_request_waits_after_the_leader_dies_while_the_load_fits_the_slices()
     assert!(after_ms <= 50.0, "{after_ms} ms");
 }
 
-/// Waits for `lasts`, and returns the longest delay that this process experienced for a 1 ms tick.
-async fn longest_stall_us(lasts: Duration) -> u64 {
-    let began = clock::boot_us();
+/// Waits for `duration`, and returns the longest delay that this process experienced for a 1 ms tick.
+async fn longest_stall_us(duration: Duration) -> u64 {
+    let started = clock::boot_us();
     let mut last = clock::boot_us();
     let mut longest = 0;
-    while clock::elapsed_since(began) < lasts {
+    while clock::elapsed_since(started) < duration {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let now = clock::boot_us();
         longest = longest.max(now - last);

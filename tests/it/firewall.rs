@@ -22,9 +22,9 @@ async fn start() -> TestApp {
 }
 
 async fn set(app: &TestApp, rule: &str, change: Value) {
-    let (status, said) =
+    let (status, body) =
         app.client.admin(Method::PUT, &format!("/firewall/rules/{rule}"), Some(&change)).await.unwrap();
-    assert_eq!(status, 200, "{said}");
+    assert_eq!(status, 200, "{body}");
 }
 
 /// Sends a request in the client API format `dialect`.
@@ -59,16 +59,16 @@ async fn a_model_receives_placeholders_and_the_client_gets_the_original_values()
     let app = start().await;
     set(&app, "email", json!({"mode": "redact"})).await;
     ask(&app, "chat", "m", MAIL, false).await;
-    let stand_in = app.upstream.calls()[0].json()["messages"][0]["content"].as_str().unwrap().to_owned();
-    assert!(stand_in.starts_with("<EMAIL_"), "{stand_in}");
-    app.upstream.set(Reply::tokens(9).text(format!("I wrote to {stand_in} today.")));
+    let placeholder = app.upstream.calls()[0].json()["messages"][0]["content"].as_str().unwrap().to_owned();
+    assert!(placeholder.starts_with("<EMAIL_"), "{placeholder}");
+    app.upstream.set(Reply::tokens(9).text(format!("I wrote to {placeholder} today.")));
     for dialect in ["chat", "responses", "anthropic", "gemini"] {
         for model in ["m", "a", "g"] {
             for stream in [false, true] {
                 let reply = ask(&app, dialect, model, &format!("write to {MAIL}"), stream).await;
                 let text = said(&reply);
                 let sent = sent(&app);
-                assert!(sent.contains(&stand_in) && !sent.contains(MAIL), "{dialect} to {model}: {sent}");
+                assert!(sent.contains(&placeholder) && !sent.contains(MAIL), "{dialect} to {model}: {sent}");
                 assert_eq!(reply.status, 200, "{text}");
                 assert!(!text.contains("EMAIL_"), "{dialect} to {model}, stream {stream}: {text}");
                 let is_whole = text.contains(MAIL) || stream;
@@ -143,8 +143,8 @@ async fn a_stored_conversation_keeps_the_originals_without_exposing_them_in_the_
     let id = first["id"].as_str().unwrap();
     let before = sent(&app);
     post(json!({"model": "m", "input": "and now?", "previous_response_id": id})).await;
-    let stand_in = before.split("<EMAIL_").nth(1).unwrap().split('>').next().unwrap();
-    assert!(sent(&app).contains(stand_in) && !sent(&app).contains(MAIL), "{}", sent(&app));
+    let placeholder = before.split("<EMAIL_").nth(1).unwrap().split('>').next().unwrap();
+    assert!(sent(&app).contains(placeholder) && !sent(&app).contains(MAIL), "{}", sent(&app));
     let items = app.client.request(Method::GET, &format!("/v1/responses/{id}/input_items"));
     assert!(said(&app.client.send(items).await.unwrap()).contains(MAIL));
     for file in ["identity.db", "identity.db-wal"] {
@@ -174,20 +174,20 @@ async fn token_ids_are_scanned_as_text() {
 }
 
 /// Starts a mock guardrail that responds as LiteLLM documents. Returns its URL and the requests that it receives.
-async fn guardrail(answer: fn(&Value) -> Value) -> (String, Arc<Mutex<Vec<Value>>>) {
+async fn guardrail(respond: fn(&Value) -> Value) -> (String, Arc<Mutex<Vec<Value>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let seen = asked.clone();
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let seen = requests.clone();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            tokio::spawn(serve(socket, answer, seen.clone()));
+            tokio::spawn(serve(socket, respond, seen.clone()));
         }
     });
-    (url, asked)
+    (url, requests)
 }
 
-async fn serve(mut socket: TcpStream, answer: fn(&Value) -> Value, seen: Arc<Mutex<Vec<Value>>>) {
+async fn serve(mut socket: TcpStream, respond: fn(&Value) -> Value, seen: Arc<Mutex<Vec<Value>>>) {
     let mut bytes = Vec::new();
     loop {
         let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -199,14 +199,14 @@ async fn serve(mut socket: TcpStream, answer: fn(&Value) -> Value, seen: Arc<Mut
         match length() {
             Some(length) if bytes.len() >= length => {
                 let body: Value = serde_json::from_slice(&bytes[text.find("\r\n\r\n").unwrap() + 4..length]).unwrap();
-                let said = answer(&body).to_string();
+                let response = respond(&body).to_string();
                 seen.lock().unwrap().push(body);
                 bytes.drain(..length);
                 let head = format!(
                     "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
-                    said.len()
+                    response.len()
                 );
-                socket.write_all([head, said].concat().as_bytes()).await.unwrap();
+                socket.write_all([head, response].concat().as_bytes()).await.unwrap();
             }
             _ => match socket.read_buf(&mut bytes).await {
                 Ok(0) | Err(_) => return,
@@ -219,7 +219,7 @@ async fn serve(mut socket: TcpStream, answer: fn(&Value) -> Value, seen: Arc<Mut
 #[tokio::test]
 async fn an_external_filter_checks_requests_and_if_configured_responses() {
     let app = start().await;
-    let (url, asked) = guardrail(|body| {
+    let (url, requests) = guardrail(|body| {
         let texts = body["texts"].to_string();
         match () {
             () if texts.contains("weapon") => json!({"action": "BLOCKED", "blocked_reason": "hunter2"}),
@@ -249,7 +249,7 @@ async fn an_external_filter_checks_requests_and_if_configured_responses() {
     app.upstream.set(Reply::tokens(9).text("a mild answer"));
     let reply = ask(&app, "chat", "m", "hello", true).await;
     assert!(said(&reply).contains("mild"), "answers are not looked at by default: {}", said(&reply));
-    assert!(!asked.lock().unwrap().iter().any(|body| body.to_string().contains("answer")));
+    assert!(!requests.lock().unwrap().iter().any(|body| body.to_string().contains("answer")));
 
     set(&app, "own", json!({"looks_at": "both"})).await;
     for dialect in ["chat", "responses", "anthropic", "gemini"] {

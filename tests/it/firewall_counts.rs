@@ -26,9 +26,9 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.get("tokligence_firewall_blocked_total", &[("rule", "email")]), Some(1.0));
 
-    let told = tokio::time::timeout(Duration::from_secs(60), hook.wait_calls(1)).await.unwrap();
-    let told: Value = serde_json::from_slice(&told[0].body).unwrap();
-    let fields = ["type", "scope", "rule", "refused"].map(|name| &told[name]);
+    let alert = tokio::time::timeout(Duration::from_secs(60), hook.wait_calls(1)).await.unwrap();
+    let alert: Value = serde_json::from_slice(&alert[0].body).unwrap();
+    let fields = ["type", "scope", "rule", "refused"].map(|name| &alert[name]);
     assert_eq!(json!(fields), json!(["firewall_refused", null, "email", 1]));
 }
 
@@ -36,16 +36,16 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
 async fn findings_are_reported_by_key_and_team() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "core" }))).await.unwrap();
-    let ran = crate::command::gateway(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
-    assert!(ran.status.success());
+    let output = crate::command::gateway(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
+    assert!(output.status.success());
     let client = client_with(&app, json!({ "name": "app", "team": "core" })).await;
     for _ in 0..2 {
         assert_eq!(client.chat(&sized("m", "ann@b.de and bob@b.de", 90)).await.unwrap().status, 200);
     }
     usage_rows(&app.client, 2).await;
     for (by, name) in [("team", "core"), ("key", "app")] {
-        let ran = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
-        let shown = crate::command::said(&ran);
+        let output = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
+        let shown = crate::command::said(&output);
         assert!(shown.contains(&format!("{name:<5}  email  monitor  2         4")), "{shown}");
     }
 }

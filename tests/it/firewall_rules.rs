@@ -59,26 +59,27 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
 
     cluster.nodes[2].kill9().await.unwrap();
     let args = ["firewall", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
-    let refused = gateway(&cluster.nodes[1], &args).await;
+    let rejected = gateway(&cluster.nodes[1], &args).await;
     assert!(
-        refused.status.code() == Some(1) && said(&refused).contains("or to `refuse` to block them (CLI: --unreadable)"),
+        rejected.status.code() == Some(1)
+            && said(&rejected).contains("or to `refuse` to block them (CLI: --unreadable)"),
         "{}",
-        said(&refused)
+        said(&rejected)
     );
     let set = gateway(&cluster.nodes[1], &[&args[..], &["--unreadable", "pass"]].concat()).await;
     let text = said(&set);
     assert!(set.status.success() && text.contains("Active on 2 of 3 nodes") && text.contains("Node 3: "), "{text}");
     cluster.restart(3).await.unwrap();
     // The node never serves requests with the outdated rules.
-    let answer = async {
+    let response = async {
         loop {
             match says(&cluster, 3, "see ACME-12345").await {
                 (503, _) => tokio::time::sleep(Duration::from_millis(20)).await,
-                answer => return answer,
+                response => return response,
             }
         }
     };
-    let (status, said) = tokio::time::timeout(PATIENCE, answer).await.unwrap();
+    let (status, said) = tokio::time::timeout(PATIENCE, response).await.unwrap();
     assert!(
         status == 400 && said.contains("firewall_blocked") && said.contains(r#"Guardrail \"ticket\""#),
         "{status} {said}"
@@ -118,15 +119,20 @@ async fn stats_have_masked_examples_of_all_nodes() {
 
 /// Asserts that neither the ledger's log nor the nodes' logs contain the terms that a rule matches.
 async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
-    let mut told: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();
+    let mut outputs: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();
     let root = cluster.clients[0].with_key(cluster.clients[0].admin_key());
     for path in ["audit", "events?last=100", "cluster/backup"] {
-        let answer = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
-        assert_eq!(answer.status, 200, "{path}");
-        told.push(String::from_utf8_lossy(&answer.body).into_owned());
+        let response = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
+        assert_eq!(response.status, 200, "{path}");
+        outputs.push(String::from_utf8_lossy(&response.body).into_owned());
     }
-    assert!(told[3].contains("firewall.set") && told[4].contains("set_firewall"), "{} {}", told[3], told[4]);
-    assert_eq!(told.iter().find(|text| text.contains("ACME")), None);
+    assert!(
+        outputs[3].contains("firewall.set") && outputs[4].contains("set_firewall"),
+        "{} {}",
+        outputs[3],
+        outputs[4]
+    );
+    assert_eq!(outputs.iter().find(|text| text.contains("ACME")), None);
 }
 
 #[tokio::test]
@@ -139,15 +145,15 @@ async fn neither_of_two_concurrent_changes_is_lost() {
             async move { gateway(node, &["firewall", "set", name, "redact", "--pattern", "ACME-[0-9]{4}"]).await }
         };
         let (one, two, three) = tokio::join!(set(0), set(1), set(2));
-        for ran in [one, two, three] {
-            assert!(ran.status.success(), "{}", said(&ran));
+        for output in [one, two, three] {
+            assert!(output.status.success(), "{}", said(&output));
         }
     }
     is_on_all(&cluster).await;
     let after = rules(&cluster, 2).await;
     assert_eq!(after["version"], 15);
-    let own = after["rules"].as_array().unwrap().iter().filter(|rule| rule["kind"] == "pattern");
-    assert_eq!(own.count(), 15);
+    let custom_rules = after["rules"].as_array().unwrap().iter().filter(|rule| rule["kind"] == "pattern");
+    assert_eq!(custom_rules.count(), 15);
 
     // A client that specifies the version that it read is notified of the conflicting change.
     let put = |node: usize, name: &str| {
@@ -186,11 +192,11 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
         let (status, said) = says(&cluster, node, "hello").await;
         assert!(status == 503 && said.contains("Guardrails are temporarily unavailable"), "{status} {said}");
     }
-    let refused = gateway(&cluster.nodes[0], &["firewall", "set", "email", "monitor"]).await;
+    let rejected = gateway(&cluster.nodes[0], &["firewall", "set", "email", "monitor"]).await;
     assert!(
-        refused.status.code() == Some(6) && said(&refused).contains("gateway guardrail delete all"),
+        rejected.status.code() == Some(6) && said(&rejected).contains("gateway guardrail delete all"),
         "{}",
-        said(&refused)
+        said(&rejected)
     );
 
     // Once one node has the rules again, all nodes receive them.
@@ -225,9 +231,12 @@ async fn a_cluster_has_rules_once_it_is_raised_to_their_feature_level() {
     let config = Config::one_node(&data, "adm_stored-0123456789abcdef0123456789abcdef");
     let config = config.pool(Pool::new("quick", "").set("dialect", "loopback"));
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    let refused = gateway(&node, &["firewall", "set", "email", "monitor"]).await;
-    let text = said(&refused);
-    assert!(refused.status.code() == Some(6) && text.contains("then run `gateway cluster upgrade finalize`"), "{text}");
+    let rejected = gateway(&node, &["firewall", "set", "email", "monitor"]).await;
+    let text = said(&rejected);
+    assert!(
+        rejected.status.code() == Some(6) && text.contains("then run `gateway cluster upgrade finalize`"),
+        "{text}"
+    );
     assert!(!data.join(FILE).exists());
     done(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
     let set = done(&node, &["firewall", "set", "email", "monitor"]).await;

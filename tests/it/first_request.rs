@@ -47,9 +47,9 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
             let client = if scope == "key" {
                 client_with(&app, limited).await
             } else {
-                let (status, made) =
+                let (status, created) =
                     app.client.admin(Method::POST, &format!("/{scope}s"), Some(&limited)).await.unwrap();
-                assert!(status < 300, "{made}");
+                assert!(status < 300, "{created}");
                 client_with(&app, json!({ "name": name, scope: name })).await
             };
             let rejected = client.chat(&too_large).await.unwrap();

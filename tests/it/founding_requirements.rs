@@ -11,8 +11,8 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-fn said(ran: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr))
+fn said(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 #[tokio::test]
@@ -77,8 +77,8 @@ async fn a_database_is_migrated_before_the_first_node_starts() {
         command.env("TOKLIGENCE_IDENTITY__DATABASE_URL", url).output().unwrap()
     };
     for url in [&url, &url, ""] {
-        let ran = migrate(url);
-        assert!(ran.status.success(), "{}", said(&ran));
+        let output = migrate(url);
+        assert!(output.status.success(), "{}", said(&output));
     }
     assert!(std::fs::metadata(dir.path().join("identity.db")).unwrap().len() > 100_000, "a file has all tables");
     let unknown = migrate(&url.replace("/early", "/none"));

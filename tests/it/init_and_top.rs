@@ -35,19 +35,21 @@ async fn the_version_gate_is_shown_and_rises_only_to_a_level_all_builds_support(
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let endpoint = app.gateway.base_url();
     let key = app.gateway.admin_key().unwrap();
-    let upgrade = |what: &'static str| {
-        let args =
-            [vec!["cluster", "upgrade", what, "--output", "json"], vec!["--endpoint", &endpoint, "--admin-key", &key]]
-                .concat();
+    let upgrade = |subcommand: &'static str| {
+        let args = [
+            vec!["cluster", "upgrade", subcommand, "--output", "json"],
+            vec!["--endpoint", &endpoint, "--admin-key", &key],
+        ]
+        .concat();
         async move { gateway(&args).await }
     };
     let status = upgrade("status").await;
     assert_eq!(status.status.code(), Some(0), "{}", said(&status));
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(status["level"], status["nodes"][0]["level"]);
-    let refused = upgrade("finalize").await;
-    assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains("the highest level that node 1 supports"), "{}", said(&refused));
+    let rejected = upgrade("finalize").await;
+    assert_eq!(rejected.status.code(), Some(6), "{}", said(&rejected));
+    assert!(said(&rejected).contains("the highest level that node 1 supports"), "{}", said(&rejected));
 }
 
 #[tokio::test]
@@ -58,16 +60,16 @@ async fn init_writes_a_working_configuration_file_only_once() {
     let file = file.to_str().unwrap();
     let data_dir = data.to_str().unwrap();
     let init = ["init", "--file", file, "--data-dir", data_dir, "--listen", "127.0.0.1:0"];
-    let ran = gateway(&init).await;
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-    assert!(said(&ran).contains("gatewayd serve --config"), "{}", said(&ran));
+    let output = gateway(&init).await;
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert!(said(&output).contains("gatewayd serve --config"), "{}", said(&output));
     assert_eq!(gateway(&init).await.status.code(), Some(6));
 
     let mut node = tokio::process::Command::new(GATEWAYD);
     // Start the node as systemd does.
-    let told = dir.path().join("told");
-    let socket = std::os::unix::net::UnixDatagram::bind(&told).unwrap();
-    let node = node.env("NOTIFY_SOCKET", &told);
+    let notify_path = dir.path().join("told");
+    let socket = std::os::unix::net::UnixDatagram::bind(&notify_path).unwrap();
+    let node = node.env("NOTIFY_SOCKET", &notify_path);
     let node = node.args(["serve", "--config", file]).kill_on_drop(true).stderr(std::process::Stdio::null());
     let mut node = node.spawn().unwrap();
     let ready = async {
@@ -81,9 +83,9 @@ async fn init_writes_a_working_configuration_file_only_once() {
     };
     let endpoint = tokio::time::timeout(PATIENCE, ready).await.unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut said_to_it = [0; 64];
-    let length = socket.recv(&mut said_to_it).unwrap();
-    assert_eq!(&said_to_it[..length], b"READY=1\n");
+    let mut notification = [0; 64];
+    let length = socket.recv(&mut notification).unwrap();
+    assert_eq!(&notification[..length], b"READY=1\n");
     let key = std::fs::read_to_string(dir.path().join("conf/admin-key")).unwrap();
     let of_node = ["--endpoint", &endpoint, "--admin-key", key.trim()];
     let status = gateway(&[&["cluster", "status"], &of_node[..]].concat()).await;
@@ -110,21 +112,32 @@ async fn init_writes_a_working_configuration_file_only_once() {
     node.kill().await.unwrap();
 
     // A configuration that the node would reject is not written.
-    let wrong = dir.path().join("wrong/gateway.toml");
-    let ran = gateway(&["init", "--file", wrong.to_str().unwrap(), "--listen", "nowhere"]).await;
-    assert_eq!(ran.status.code(), Some(2), "{}", said(&ran));
-    assert!(said(&ran).contains("http.listen") && !wrong.exists(), "{}", said(&ran));
-    let init =
-        ["init", "--file", wrong.to_str().unwrap(), "--id", "5", "--join", "--key", tls_key, "--ca", ca, "--cert"];
-    let ran = gateway(&[&init[..], &[cert]].concat()).await;
-    assert_eq!(ran.status.code(), Some(2), "{}", said(&ran));
-    assert!(said(&ran).contains("was not issued for node-5") && !wrong.exists(), "{}", said(&ran));
+    let invalid_file = dir.path().join("wrong/gateway.toml");
+    let output = gateway(&["init", "--file", invalid_file.to_str().unwrap(), "--listen", "nowhere"]).await;
+    assert_eq!(output.status.code(), Some(2), "{}", said(&output));
+    assert!(said(&output).contains("http.listen") && !invalid_file.exists(), "{}", said(&output));
+    let init = [
+        "init",
+        "--file",
+        invalid_file.to_str().unwrap(),
+        "--id",
+        "5",
+        "--join",
+        "--key",
+        tls_key,
+        "--ca",
+        ca,
+        "--cert",
+    ];
+    let output = gateway(&[&init[..], &[cert]].concat()).await;
+    assert_eq!(output.status.code(), Some(2), "{}", said(&output));
+    assert!(said(&output).contains("was not issued for node-5") && !invalid_file.exists(), "{}", said(&output));
     // The file may be meant for another machine.
-    let ran = gateway(&[&init[..], &["elsewhere.pem"]].concat()).await;
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
+    let output = gateway(&[&init[..], &["elsewhere.pem"]].concat()).await;
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     assert!(
-        said(&ran).contains("Warning: ") && said(&ran).contains("elsewhere.pem does not exist on this machine"),
+        said(&output).contains("Warning: ") && said(&output).contains("elsewhere.pem does not exist on this machine"),
         "{}",
-        said(&ran)
+        said(&output)
     );
 }

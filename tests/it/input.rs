@@ -101,7 +101,7 @@ async fn check(address: &str, case: &Case) -> Result<(), String> {
         };
     };
     let shown = || String::from_utf8_lossy(&reply.body).chars().take(300).collect::<String>();
-    judge(&case.expect, &reply).map_err(|why| format!("{}: {why}: {} {}", case.name, reply.status, shown()))?;
+    judge(&case.expect, &reply).map_err(|reason| format!("{}: {reason}: {} {}", case.name, reply.status, shown()))?;
     if matches!(case.expect, Expect::Bare(_)) { closed(&mut conn).await } else { Ok(()) }
 }
 
@@ -175,13 +175,13 @@ async fn impatient() -> TestApp {
 #[tokio::test]
 async fn bad_input_is_rejected_properly_and_leaks_nothing() {
     let app = impatient().await;
-    let wire = Wire { key: app.client.key().to_owned() };
+    let factory = Wire { key: app.client.key().to_owned() };
     let table: Vec<Case> = [
-        cases::bodies(&wire),
-        cases::framing(&wire),
-        cases::heads(&wire),
-        cases::routes(&wire),
-        upstreams::cases(&wire),
+        cases::bodies(&factory),
+        cases::framing(&factory),
+        cases::heads(&factory),
+        cases::routes(&factory),
+        upstreams::cases(&factory),
     ]
     .into_iter()
     .flatten()
@@ -216,10 +216,10 @@ async fn bad_input_is_rejected_properly_and_leaks_nothing() {
 #[tokio::test]
 async fn garbage_after_a_request_does_not_affect_its_response() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(support::Reply::tokens(2)).start().await.unwrap();
-    let wire = Wire { key: app.client.key().to_owned() };
+    let factory = Wire { key: app.client.key().to_owned() };
     for garbage in ["\0\0\0\r\n\r\n", "POST /v1/chat/completions HTTP/1.1\r\nContent-Length: x\r\n\r\n"] {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
-        conn.send(&[wire.chat("").as_slice(), garbage.as_bytes()].concat()).await.unwrap();
+        conn.send(&[factory.chat("").as_slice(), garbage.as_bytes()].concat()).await.unwrap();
         let answered = async {
             let first = conn.reply().await.unwrap();
             assert_eq!((first.status, first.json()["object"].as_str()), (200, Some("chat.completion")));
@@ -231,7 +231,7 @@ async fn garbage_after_a_request_does_not_affect_its_response() {
     }
     // Two valid pipelined requests get two responses, in order.
     let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
-    conn.send(&wire.chat("").repeat(2)).await.unwrap();
+    conn.send(&factory.chat("").repeat(2)).await.unwrap();
     for _ in 0..2 {
         let reply = tokio::time::timeout(PATIENCE, conn.reply()).await.unwrap().unwrap();
         assert_eq!(reply.status, 200);
@@ -245,14 +245,14 @@ async fn a_client_that_does_not_read_loses_its_permit_to_the_next() {
     // The response is far larger than the socket buffers.
     let flood = support::Reply { tokens_per_chunk: 10_000, ..support::Reply::tokens(10_000_000) };
     let app = app.script(flood).start().await.unwrap();
-    let wire = Wire { key: app.client.key().to_owned() };
-    let mut deaf = RawConn::open(app.gateway.address()).await.unwrap();
-    deaf.send(&wire.chat(r#","stream":true,"max_tokens":10000000"#)).await.unwrap();
+    let factory = Wire { key: app.client.key().to_owned() };
+    let mut non_reader = RawConn::open(app.gateway.address()).await.unwrap();
+    non_reader.send(&factory.chat(r#","stream":true,"max_tokens":10000000"#)).await.unwrap();
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     app.upstream.set(support::Reply::tokens(1));
     assert_eq!(app.client.chat(&sized("m", "next", 100)).await.unwrap().status, 200);
     idle(&app.client).await;
-    drop(deaf);
+    drop(non_reader);
 }
 
 #[tokio::test]
@@ -260,8 +260,8 @@ async fn clients_that_disconnect_at_any_point_leak_nothing() {
     let app = app().pool("m", |pool| pool.concurrent(4)).set("upstream.cancel_grace_ms", 50);
     let slow = support::Reply { chunk_delay_ms: 2, ..support::Reply::tokens(10) };
     let app = app.script(slow).start().await.unwrap();
-    let wire = Wire { key: app.client.key().to_owned() };
-    let request = wire.chat(r#","stream":true"#);
+    let factory = Wire { key: app.client.key().to_owned() };
+    let request = factory.chat(r#","stream":true"#);
     for i in 0..120_usize {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
         // The first half of the clients disconnect during the request, and the rest during the response.

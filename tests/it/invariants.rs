@@ -4,15 +4,15 @@ use crate::module_cycles::uses_of;
 use crate::tidy::{files, is_test};
 use std::collections::BTreeSet;
 
-/// Returns the files under `folders` that have a line matching `is_such`, ignoring tests and comments.
-fn files_with(folders: &[&str], is_such: fn(&str) -> bool) -> BTreeSet<String> {
-    let own = files(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
-    let own = own.filter(|(path, _)| folders.iter().any(|folder| path.starts_with(folder)));
-    let has_such = |text: &str| {
+/// Returns the files under `folders` that have a line matching `is_match`, ignoring tests and comments.
+fn files_with(folders: &[&str], is_match: fn(&str) -> bool) -> BTreeSet<String> {
+    let sources = files(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
+    let sources = sources.filter(|(path, _)| folders.iter().any(|folder| path.starts_with(folder)));
+    let has_match = |text: &str| {
         let code = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
-        code.lines().map(|line| line.split("//").next().unwrap_or_default()).any(is_such)
+        code.lines().map(|line| line.split("//").next().unwrap_or_default()).any(is_match)
     };
-    own.filter(|(_, text)| has_such(text)).map(|(path, _)| path).collect()
+    sources.filter(|(_, text)| has_match(text)).map(|(path, _)| path).collect()
 }
 
 fn named(names: &[&str]) -> BTreeSet<String> {

@@ -24,8 +24,8 @@ async fn a_20_mb_image_reaches_a_model_of_another_dialect() {
         let reply = app.client.chat(&body).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.text());
     }
-    let heard = app.upstream.calls().last().unwrap().json();
-    let source = &heard["messages"][0]["content"][1]["source"];
+    let received = app.upstream.calls().last().unwrap().json();
+    let source = &received["messages"][0]["content"][1]["source"];
     assert_eq!((source["type"].as_str(), source["data"].as_str().map(str::len)), (Some("base64"), Some(20 * MB)));
     idle(&app.client).await;
 }
@@ -105,19 +105,19 @@ async fn a_slow_upload_is_allowed_while_it_makes_progress() {
     for (piece, status) in [(3_000, 200), (300, 408)] {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
         conn.send(&head("/v1/chat/completions", app.client.key(), body.len())).await.unwrap();
-        let began = Instant::now();
+        let started = Instant::now();
         let send = async {
             for piece in body.as_bytes().chunks(piece) {
                 conn.send(piece).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(100)).await;
-                if status == 408 && began.elapsed() > Duration::from_secs(2) {
+                if status == 408 && started.elapsed() > Duration::from_secs(2) {
                     break;
                 }
             }
             conn.reply().await.expect("a reply").status
         };
         assert_eq!(tokio::time::timeout(PATIENCE, send).await.unwrap(), status);
-        assert!(began.elapsed() > Duration::from_secs(1));
+        assert!(started.elapsed() > Duration::from_secs(1));
     }
 }
 

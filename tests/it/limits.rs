@@ -9,11 +9,11 @@ use support::{ChatReply, GatewayClient, Reply, TestApp, Usage, WallClock};
 
 const SCOPES: [&str; 3] = ["key", "user", "team"];
 
-/// Creates a team with one user and two keys, and returns a client for each key. `of` selects whether `limits` applies
-/// to the first key, the user or the team.
-async fn two_keys(app: &TestApp, name: &str, of: &str, limits: &Value) -> [GatewayClient; 2] {
+/// Creates a team with one user and two keys, and returns a client for each key. `limited_scope` selects whether
+/// `limits` applies to the first key, the user or the team.
+async fn two_keys(app: &TestApp, name: &str, limited_scope: &str, limits: &Value) -> [GatewayClient; 2] {
     let with = |mut fields: Value, scope: &str| {
-        if scope == of {
+        if scope == limited_scope {
             fields.as_object_mut().unwrap().extend(limits.as_object().unwrap().clone());
         }
         fields
@@ -21,8 +21,8 @@ async fn two_keys(app: &TestApp, name: &str, of: &str, limits: &Value) -> [Gatew
     for (path, scope, fields) in
         [("/teams", "team", json!({ "name": name })), ("/users", "user", json!({ "name": name, "team": name }))]
     {
-        let (status, made) = app.client.admin(Method::POST, path, Some(&with(fields, scope))).await.unwrap();
-        assert_eq!(status, 201, "{made}");
+        let (status, created) = app.client.admin(Method::POST, path, Some(&with(fields, scope))).await.unwrap();
+        assert_eq!(status, 201, "{created}");
     }
     let first = app.client.create_key(&with(json!({ "name": name, "user": name }), "key")).await.unwrap();
     let second = app.client.create_key(&json!({ "name": format!("{name} 2"), "user": name })).await.unwrap();
@@ -48,13 +48,13 @@ async fn each_limit_applies_to_keys_users_and_teams() {
         ("month's money", json!({ "budget_nano_usd": 199_999 }), "insufficient_quota"),
     ] {
         for scope in SCOPES {
-            let what = format!("{name} of a {scope}").replace('\'', "");
-            let [one, other] = two_keys(&app, &what, scope, &limits).await;
-            assert_eq!(ask(&one).await.status, 200, "{what}");
-            let refused = ask(&one).await;
-            assert_eq!((refused.status, refused.error_code().as_str()), (429, code), "{what}: {}", refused.json());
+            let case = format!("{name} of a {scope}").replace('\'', "");
+            let [one, other] = two_keys(&app, &case, scope, &limits).await;
+            assert_eq!(ask(&one).await.status, 200, "{case}");
+            let rejected = ask(&one).await;
+            assert_eq!((rejected.status, rejected.error_code().as_str()), (429, code), "{case}: {}", rejected.json());
             // A user or team limit also applies to the other key.
-            assert_eq!(ask(&other).await.status, if scope == "key" { 200 } else { 429 }, "{what}");
+            assert_eq!(ask(&other).await.status, if scope == "key" { 200 } else { 429 }, "{case}");
         }
     }
     // Requests that exceed a soft quota are still served.
@@ -85,8 +85,8 @@ async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
         let before = app.upstream.stats().in_flight;
         let held = crate::rig::begin(&one, sized("m", "held", 100), &[]);
         app.upstream.wait_in_flight(before + 1).await;
-        let refused = ask(&one).await;
-        assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"), "{scope}");
+        let rejected = ask(&one).await;
+        assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"), "{scope}");
         if scope != "key" {
             assert_eq!(ask(&other).await.status, 429, "{scope}");
         }

@@ -54,8 +54,8 @@ async fn a_member_with_an_empty_disk_does_not_start() {
     let node = &mut cluster.nodes[victim];
     node.kill9().await.unwrap();
     std::fs::remove_dir_all(node.data_dir()).unwrap();
-    let refused = node.restart().await.unwrap_err().to_string();
-    assert!(refused.contains("exit status: 2"), "{refused}");
+    let rejected = node.restart().await.unwrap_err().to_string();
+    assert!(rejected.contains("exit status: 2"), "{rejected}");
     assert!(
         node.log().contains("lost its data; remove it from the cluster and add it again with a new ID"),
         "{}",
@@ -74,8 +74,8 @@ async fn a_node_that_lost_its_data_learns_it_from_any_reachable_member() {
     let node = &mut cluster.nodes[0];
     node.kill9().await.unwrap();
     std::fs::remove_dir_all(node.data_dir()).unwrap();
-    let refused = node.restart().await.unwrap_err().to_string();
-    assert!(refused.contains("exit status: 2"), "{refused}");
+    let rejected = node.restart().await.unwrap_err().to_string();
+    assert!(rejected.contains("exit status: 2"), "{rejected}");
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ fn body(client: &str, model: &str, stream: bool) -> Value {
 
 async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
     let request = app.client.request(Method::POST, path).header("content-type", "application/json").body(body);
-    tokio::time::timeout(SOON, app.client.send(request)).await.expect("an end comes soon").unwrap()
+    tokio::time::timeout(SOON, app.client.send(request)).await.expect("the request completes promptly").unwrap()
 }
 
 /// Returns whether `reply` contains an error in the API format `client`.
@@ -112,15 +112,17 @@ fn raw(content_type: &str, body: &[u8]) -> Reply {
 async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     let app = start().await;
     let mut ids = BTreeSet::new();
-    for (what, bytes) in nonsense() {
+    for (description, bytes) in nonsense() {
         for stream in [false, true] {
             app.upstream.set(raw(if stream { "text/event-stream" } else { "application/json" }, &bytes));
             for client in DIALECTS {
                 for upstream in DIALECTS {
                     let sent = body(client, upstream, stream).to_string().into_bytes();
                     let reply = send(&app, &path(client, upstream, stream), sent).await;
-                    let case =
-                        format!("{what}, {client} {upstream} {stream}: {}", String::from_utf8_lossy(&reply.body));
+                    let case = format!(
+                        "{description}, {client} {upstream} {stream}: {}",
+                        String::from_utf8_lossy(&reply.body)
+                    );
                     assert!(is_error(client, &reply), "{}", &case[..case.floor_char_boundary(600)]);
                     assert!(stream || reply.status == 502, "{}", &case[..case.floor_char_boundary(600)]);
                     ids.insert(reply.header("x-tokligence-request-id").to_owned());

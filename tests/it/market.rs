@@ -91,8 +91,8 @@ pub(crate) async fn buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cl
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
         .pool("own", |pool| pool)
         .pool("both", |pool| {
-            let own = vec![toml::Value::from("own")];
-            pool.set("dialect", "marketplace").set("upstream_model", "llama").set("fallback", own)
+            let fallback = vec![toml::Value::from("own")];
+            pool.set("dialect", "marketplace").set("upstream_model", "llama").set("fallback", fallback)
         })
         .set("provider.marketplace.enabled", true)
         .set("provider.marketplace.consent", "1")
@@ -129,10 +129,10 @@ pub(crate) async fn served(client: &GatewayClient, text: &str) -> ChatReply {
     last
 }
 
-/// Waits until at least `answers` responses are settled, and returns the marketplace's usage records.
-pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, answers: usize) -> Vec<Value> {
+/// Waits until at least `count` responses are settled, and returns the marketplace's usage records.
+pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, count: usize) -> Vec<Value> {
     let rows = async || market.request("GET", "/usage", Some(key), Value::Null).await.unwrap()["usage"].clone();
-    until(async || rows().await.as_array().unwrap().len() >= answers).await;
+    until(async || rows().await.as_array().unwrap().len() >= count).await;
     rows().await.as_array().unwrap().clone()
 }
 
@@ -149,8 +149,8 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     let cluster = buyers(&recorder, &key, 3).await;
 
     // No key is allowed to buy yet, so no request is sent.
-    let refused = cluster.clients[0].chat(&asks("no")).await.unwrap();
-    assert_eq!((refused.status, refused.error_code()), (503, "no_supplier".to_owned()));
+    let rejected = cluster.clients[0].chat(&asks("no")).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code()), (503, "no_supplier".to_owned()));
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     assert!(!recorder.sent().contains("/discover"), "nobody may buy, so nothing is looked for");
 
@@ -161,9 +161,9 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     assert_eq!(reply.header("x-tokligence-commission"), "0.0006");
     assert_eq!((cheap.upstream.stats().requests, costly.upstream.stats().requests), (1, 0));
     let rows = settled(&market, &key, 1).await;
-    let of = |field: &str| rows[0][field].as_u64().unwrap();
+    let row_field = |field: &str| rows[0][field].as_u64().unwrap();
     assert_eq!(
-        (rows[0]["state"].as_str(), of("cost_nano_usd"), of("commission_nano_usd")),
+        (rows[0]["state"].as_str(), row_field("cost_nano_usd"), row_field("commission_nano_usd")),
         (Some("paid"), 12_000_000, 600_000)
     );
 
@@ -172,14 +172,18 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
         served(client, &text).await;
     }
     for client in &cluster.clients {
-        let refused = client.chat(&asks("one too many")).await.unwrap();
+        let rejected = client.chat(&asks("one too many")).await.unwrap();
         assert_eq!(
-            (refused.status, refused.error_code()),
+            (rejected.status, rejected.error_code()),
             (429, "insufficient_quota".to_owned()),
             "{}",
-            refused.json()
+            rejected.json()
         );
-        assert!(refused.json()["error"]["message"].as_str().unwrap().contains("free_tier_limit"), "{}", refused.json());
+        assert!(
+            rejected.json()["error"]["message"].as_str().unwrap().contains("free_tier_limit"),
+            "{}",
+            rejected.json()
+        );
     }
     assert_eq!(cheap.upstream.stats().requests, 3);
 
@@ -198,11 +202,11 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     let spent = gateway(&cluster.nodes[1], &["marketplace", "spend"]).await;
     assert!(said(&spent).contains("Balance: $999.96"), "{}", said(&spent));
     // Buyers exist only in the ledger, and must not be reported as missing from the database.
-    let wrong = gateway(&cheap.gateway, &["doctor", "--output", "json"]).await;
+    let doctor = gateway(&cheap.gateway, &["doctor", "--output", "json"]).await;
     assert!(
-        !said(&wrong).contains("people_missing") && !cheap.gateway.log().contains("people_missing"),
+        !said(&doctor).contains("people_missing") && !cheap.gateway.log().contains("people_missing"),
         "{}",
-        said(&wrong)
+        said(&doctor)
     );
 }
 
@@ -227,9 +231,9 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(recorder.sent(), "", "P3-PRIV-001: with defaults nothing is called");
 
-    let asked = run(&["enable"]).await;
-    assert_eq!(asked.status.code(), Some(1));
-    assert!(said(&asked).contains("--accept-terms 1"), "{}", said(&asked));
+    let unconfirmed = run(&["enable"]).await;
+    assert_eq!(unconfirmed.status.code(), Some(1));
+    assert!(said(&unconfirmed).contains("--accept-terms 1"), "{}", said(&unconfirmed));
     assert_eq!(run(&["enable", "--buy", "--accept-terms", "0"]).await.status.code(), Some(1));
     assert_eq!(run(&["enable", "--buy", "--accept-terms", "1"]).await.status.code(), Some(0));
     served(&app.client, "x").await;
@@ -270,11 +274,11 @@ async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
     // At most half of the four slots are sold.
     let bought: Vec<_> = (0..3).map(|_| crate::rig::begin(&cluster.clients[0], asks("bought"), &[])).collect();
     seller.upstream.wait_arrived(before + 2).await;
-    let own: Vec<_> = (0..3).map(|_| crate::rig::begin(&seller.client, asks("own"), &[])).collect();
+    let own_requests: Vec<_> = (0..3).map(|_| crate::rig::begin(&seller.client, asks("own"), &[])).collect();
     // The seller's third request preempts a buyer's request.
     seller.upstream.wait_arrived(before + 5).await;
     seller.upstream.open();
-    for reply in crate::rig::replies(own).await {
+    for reply in crate::rig::replies(own_requests).await {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
     let bought = crate::rig::replies(bought).await;
@@ -435,23 +439,23 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
     let month = &summary["summary"][0]["day"].as_str().unwrap()[..7];
     let statement = market.request("GET", &format!("/admin/statement?month={month}"), None, Value::Null).await.unwrap();
     for line in statement["statement"].as_array().unwrap() {
-        let of = |field: &str| line[field].as_str().unwrap().to_owned();
+        let line_field = |field: &str| line[field].as_str().unwrap().to_owned();
         report(&format!(
             "finance gets for {month}: {} bought {} answers of {} from {}, for {} dollars",
-            of("buyer"),
+            line_field("buyer"),
             line["answers"],
-            of("model"),
-            of("supplier"),
-            of("total_usd")
+            line_field("model"),
+            line_field("supplier"),
+            line_field("total_usd")
         ));
     }
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
     assert_eq!(state("frozen"), 0, "{trades:?}");
 }
 
-async fn until_long(is_so: impl AsyncFn() -> bool) {
+async fn until_long(condition: impl AsyncFn() -> bool) {
     let wait = async {
-        while !is_so().await {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -472,8 +476,8 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
     let mut of_buyer = row.clone();
     of_buyer["receipt"] = market_protocol::settlement::sign_receipt(&buyer.signs, "r", &id, tokens).into();
     let mut of_seller = row;
-    let asked = buyer.sign(&pass, "r", "x", 5);
-    let signature = asked.split_once('.').unwrap().1;
+    let request_signature = buyer.sign(&pass, "r", "x", 5);
+    let signature = request_signature.split_once('.').unwrap().1;
     of_seller["asked"] = json!({ "body": hex::encode(Sha256::digest("x")), "at_s": 5, "signature": signature });
     for (key, row) in [(&buyer.key, of_buyer), (&seller_key, of_seller)] {
         market.request("POST", "/v1/marketplace/usage", Some(key), row).await.unwrap();
@@ -498,9 +502,9 @@ async fn enabling_the_marketplace_without_a_key_is_a_configuration_error() {
     let config = config.set("marketplace.enabled", true).set("provider.marketplace.base_url", recorder.url());
     let file = dir.path().join("gateway.toml");
     std::fs::write(&file, config.to_toml()).unwrap();
-    let ran = tokio::process::Command::new(GATEWAYD).args(["serve", "--config"]).arg(&file).output().await.unwrap();
-    assert_eq!(ran.status.code(), Some(2));
-    assert!(said(&ran).contains("provider.marketplace.api_key: is required"), "{}", said(&ran));
+    let output = tokio::process::Command::new(GATEWAYD).args(["serve", "--config"]).arg(&file).output().await.unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(said(&output).contains("provider.marketplace.api_key: is required"), "{}", said(&output));
     assert_eq!(recorder.sent(), "");
 }
 
@@ -570,12 +574,12 @@ async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
         tokio::spawn(async move { first.send(call).await.unwrap() })
     };
     cluster.upstream.wait_arrived(1).await;
-    let own: Vec<_> = (0..2).map(|_| crate::rig::begin(&second, asks("own"), &[])).collect();
+    let own_requests: Vec<_> = (0..2).map(|_| crate::rig::begin(&second, asks("own"), &[])).collect();
     cluster.upstream.wait_arrived(3).await;
     let taken_back = bought.await.unwrap();
     assert_eq!((taken_back.status, taken_back.error_code()), (503, "capacity_taken_back".to_owned()));
     cluster.upstream.open();
-    assert!(crate::rig::replies(own).await.iter().all(|reply| reply.status == 200));
+    assert!(crate::rig::replies(own_requests).await.iter().all(|reply| reply.status == 200));
 }
 
 /// A client that buys from the marketplace directly, without a gateway.
@@ -588,8 +592,8 @@ impl Buyer {
     async fn new(market: &MarketplaceProcess, seed: &[u8; 32]) -> Self {
         let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
         let signs = SigningKey::from_seed(seed);
-        let said = json!({ "public_key": signs.public_key() });
-        market.request("PUT", "/users/me/gateway-key", Some(&key), said).await.unwrap();
+        let body = json!({ "public_key": signs.public_key() });
+        market.request("PUT", "/users/me/gateway-key", Some(&key), body).await.unwrap();
         Self { key, signs }
     }
 

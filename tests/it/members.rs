@@ -29,14 +29,14 @@ async fn the_wrong_node_is_not_removed_while_another_one_is_dead() {
     cluster.nodes[dead].kill9().await.unwrap();
     let at = &cluster.nodes[leader - 1];
     let remove = async |node: usize| gateway(at, &["cluster", "remove", &(node + 1).to_string(), "--yes"]).await;
-    let refused = remove(alive).await;
-    assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains(&format!("unresponsive (node {})", dead + 1)), "{}", said(&refused));
+    let rejected = remove(alive).await;
+    assert_eq!(rejected.status.code(), Some(6), "{}", said(&rejected));
+    assert!(said(&rejected).contains(&format!("unresponsive (node {})", dead + 1)), "{}", said(&rejected));
     assert!(serves(&cluster.clients[leader - 1]).await);
     let dead_id = (dead + 1).to_string();
     let other = (alive + 1).to_string();
-    let slip = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &other]).await;
-    assert_eq!(slip.status.code(), Some(1), "{}", said(&slip));
+    let mistyped = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &other]).await;
+    assert_eq!(mistyped.status.code(), Some(1), "{}", said(&mistyped));
     let removed = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &dead_id]).await;
     assert_eq!(removed.status.code(), Some(0), "{}", said(&removed));
     assert!(serves(&cluster.clients[alive]).await);
@@ -118,15 +118,15 @@ async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices()
     let removed = leader % 3;
     let other = (leader + 1) % 3;
     done(&cluster.nodes[leader - 1], &["cluster", "remove", &(removed + 1).to_string(), "--yes"]).await;
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     until(async || !is_ready(&cluster.clients[removed]).await).await;
-    let took = clock::elapsed_since(began_us);
+    let took = clock::elapsed_since(started_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
     assert!(is_ready(&cluster.clients[other]).await);
     cluster.nodes[other].kill9().await.unwrap();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     until(async || !is_ready(&cluster.clients[leader - 1]).await).await;
-    let took = clock::elapsed_since(began_us);
+    let took = clock::elapsed_since(started_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
 }
 
@@ -192,8 +192,8 @@ async fn a_recovery_drill_on_the_production_database_exits_without_harm() {
     let config = app.gateway.config().unwrap().clone().set("node.data_dir", data.as_str());
     std::fs::write(&file, config.to_toml()).unwrap();
     let restore = ["cluster", "restore", &backup, "--config", &file];
-    let ran = tokio::process::Command::new(GATEWAY).args(restore).output().await.unwrap();
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
+    let output = tokio::process::Command::new(GATEWAY).args(restore).output().await.unwrap();
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     let mut drill = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     drill.wait_exit(PATIENCE).await.unwrap();
     assert!(drill.log().contains("is running and uses the same database"), "{}", drill.log());
@@ -209,8 +209,8 @@ async fn a_copy_of_a_nodes_data_does_not_start_while_that_node_runs() {
     assert!(copied.success());
     let config = node.config().unwrap().clone().set("node.data_dir", copy.to_str().unwrap());
     let config = config.set("peer.listen", support::free_addresses(1).unwrap()[0].to_string());
-    let refused = GatewayBuilder::serve(GATEWAYD, &copy, config).start().await.err();
-    let refused = refused.map(|error| format!("{error:?}")).unwrap_or_default();
-    assert!(refused.contains("node 3 is already running at 127.0.0.1:"), "{refused}");
+    let rejected = GatewayBuilder::serve(GATEWAYD, &copy, config).start().await.err();
+    let rejected = rejected.map(|error| format!("{error:?}")).unwrap_or_default();
+    assert!(rejected.contains("node 3 is already running at 127.0.0.1:"), "{rejected}");
     assert!(serves(&cluster.clients[2]).await);
 }

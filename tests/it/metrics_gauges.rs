@@ -41,12 +41,12 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
         }
     }
     let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/bench/percentiles.awk");
-    let ran = std::process::Command::new("awk").arg("-f").arg(script).args(files).output().unwrap();
-    let said = String::from_utf8(ran.stdout).unwrap();
-    assert!(ran.status.success() && said.contains("having capacity, 5 requests"), "{said}");
+    let output = std::process::Command::new("awk").arg("-f").arg(script).args(files).output().unwrap();
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && stdout.contains("having capacity, 5 requests"), "{stdout}");
     // This test does not judge the speed of the machine.
-    let figures: Vec<f64> = said.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse().ok()).collect();
-    assert!(figures.len() == 3 && figures.is_sorted() && figures[0] > 0.0, "{said}");
+    let figures: Vec<f64> = stdout.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse().ok()).collect();
+    assert!(figures.len() == 3 && figures.is_sorted() && figures[0] > 0.0, "{stdout}");
 }
 
 #[tokio::test]
@@ -72,18 +72,18 @@ async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
 async fn every_response_reports_its_request_id_node_and_binding_rate_limits() {
     let app = app().pool("m", |pool| pool.rps(50).burst_requests(40).tokens_per_sec(1_000).burst_tokens(3_000));
     let app = app.script(Reply::default()).start().await.unwrap();
-    let refused = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
+    let rejected = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
     let served = app.client.chat(&sized("m", "x", 1_000)).await.unwrap();
     let unknown = app.client.chat(&sized("nope", "x", 100)).await.unwrap();
-    assert_eq!((served.status, refused.status, unknown.status), (200, 400, 404));
-    let ids: std::collections::HashSet<_> = [&served, &refused, &unknown].map(|r| r.header("x-request-id")).into();
+    assert_eq!((served.status, rejected.status, unknown.status), (200, 400, 404));
+    let ids: std::collections::HashSet<_> = [&served, &rejected, &unknown].map(|r| r.header("x-request-id")).into();
     assert!(ids.len() == 3 && ids.iter().all(|id| id.starts_with("req_")), "{ids:?}");
-    for reply in [&served, &refused, &unknown] {
+    for reply in [&served, &rejected, &unknown] {
         assert_eq!(reply.header("x-request-id"), reply.header("x-tokligence-request-id"));
         assert_eq!((reply.header("x-tokligence-node"), reply.header("x-tokligence-tier")), ("1", "standard"));
         assert!(!reply.header("x-tokligence-overhead-us").is_empty());
     }
-    for reply in [&served, &refused] {
+    for reply in [&served, &rejected] {
         assert_eq!(rate(reply, "limit", "requests"), 40);
         assert_eq!(rate(reply, "limit", "tokens"), 3_000);
         assert!(rate(reply, "remaining", "requests") <= 40);
@@ -100,8 +100,8 @@ async fn every_response_reports_its_request_id_node_and_binding_rate_limits() {
     assert_eq!(unknown.header("x-ratelimit-limit-tokens"), "");
 }
 
-fn rate(reply: &ChatReply, what: &str, unit: &str) -> u64 {
-    reply.header(&format!("x-ratelimit-{what}-{unit}")).parse().unwrap()
+fn rate(reply: &ChatReply, field: &str, unit: &str) -> u64 {
+    reply.header(&format!("x-ratelimit-{field}-{unit}")).parse().unwrap()
 }
 
 /// Capacity that a node has leased but not spent counts as free, whichever node is queried.

@@ -47,8 +47,8 @@ async fn import(cluster: &Cluster, database: &str, more: &[&str]) -> Output {
     std::fs::write(&file, PROXY).unwrap();
     let node = &cluster.nodes[1];
     let upstream = cluster.upstream.base_url();
-    let words = ["import", "litellm", file.to_str().unwrap(), "--database", database, "--output", "json"];
-    let mut command = command(&[&words, more].concat());
+    let args = ["import", "litellm", file.to_str().unwrap(), "--database", database, "--output", "json"];
+    let mut command = command(&[&args, more].concat());
     command.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("TOKLIGENCE_ADMIN_KEY", node.admin_key().unwrap());
     command.env("UPSTREAM_URL", upstream).env("UPSTREAM_KEY", "sk-up").env("LITELLM_SALT_KEY", "sk-salt-of-a-test");
     tokio::time::timeout(PATIENCE * 3, command.output()).await.unwrap().unwrap()
@@ -59,9 +59,9 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let server = PostgresServer::start().unwrap();
     let database = proxy_database(&server);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).start().await.unwrap();
-    let read = |ran: &Output| -> Value {
-        assert_eq!(ran.status.code(), Some(0), "{}", said(ran));
-        serde_json::from_slice(&ran.stdout).unwrap()
+    let read = |output: &Output| -> Value {
+        assert_eq!(output.status.code(), Some(0), "{}", said(output));
+        serde_json::from_slice(&output.stdout).unwrap()
     };
     let planned = read(&import(&cluster, &database, &["--dry-run"]).await);
     assert_eq!((&planned["people"]["made"], &planned["people"]["done"]), (&json!(11), &json!(false)), "{planned}");
@@ -97,8 +97,9 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
             assert_eq!(reply.status, expected, "{key} {model}");
         }
     }
-    let asked: Vec<String> = cluster.upstream.calls().iter().map(|call| call.json()["model"].to_string()).collect();
-    assert!(asked.contains(&"\"gpt-9\"".to_owned()), "a pattern drops its prefix: {asked:?}");
+    let upstream_models: Vec<String> =
+        cluster.upstream.calls().iter().map(|call| call.json()["model"].to_string()).collect();
+    assert!(upstream_models.contains(&"\"gpt-9\"".to_owned()), "a pattern drops its prefix: {upstream_models:?}");
     let quota = done(&cluster.nodes[0], &["quota", "show", "key:maps-backend"]).await;
     let used = quota["quotas"][0]["used"].as_u64().unwrap();
     assert!((3_000_000_000..3_100_000_000).contains(&used), "what was spent there counts here: {quota}");
@@ -149,17 +150,17 @@ async fn ask_any(clients: &[GatewayClient]) -> u16 {
 }
 
 /// Fills a database that has one user, one key and one usage record with many copies of each.
-fn fill(server: &PostgresServer, people: u64, rows: u64) {
-    let copies = |table: &str, own: &str, count: u64| {
+fn fill(server: &PostgresServer, users: u64, rows: u64) {
+    let copies = |table: &str, overrides: &str, count: u64| {
         format!(
             "INSERT INTO {table} SELECT made.* FROM (SELECT one FROM {table} AS one LIMIT 1) AS first, generate_series(1, {count}) AS n, \
-             LATERAL json_populate_record(first.one, json_build_object({own})) AS made;"
+             LATERAL json_populate_record(first.one, json_build_object({overrides})) AS made;"
         )
     };
     let id = "'id', '\\x' || lpad(to_hex(n), 32, '0')";
     let statements = [
-        copies("users", &format!("{id}, 'name', 'person-' || n, 'email', n || '@example.com'"), people),
-        copies("api_keys", &format!("{id}, 'name', 'key-' || n, 'key_hash', sha256(n::text::bytea)::text"), people),
+        copies("users", &format!("{id}, 'name', 'person-' || n, 'email', n || '@example.com'"), users),
+        copies("api_keys", &format!("{id}, 'name', 'key-' || n, 'key_hash', sha256(n::text::bytea)::text"), users),
         copies(
             "usage_entries",
             "'request_id', 'req_' || lpad(to_hex(n), 32, '0'), 'started_at', (first.one).started_at - n::bigint * 1000000",
@@ -193,41 +194,41 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
         assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
     }
     usage_rows(&cluster.clients[0], 3).await;
-    if let Some((people, rows)) = many {
+    if let Some((users, rows)) = many {
         done(&cluster.nodes[0], &["user", "create", "--name", "ann", "--email", "ann@example.com"]).await;
-        fill(&server, people, rows);
+        fill(&server, users, rows);
     }
     let stop = Arc::new(AtomicBool::new(false));
-    let asked = Arc::new(AtomicU64::new(0));
+    let sent = Arc::new(AtomicU64::new(0));
     let longest = Arc::new(AtomicU64::new(0));
     let clients = Arc::new(std::sync::Mutex::new(cluster.clients.clone()));
     let traffic = tokio::spawn({
         let stop = stop.clone();
-        let asked = asked.clone();
+        let sent = sent.clone();
         let longest = longest.clone();
         let clients = clients.clone();
         async move {
             while !stop.load(Ordering::Relaxed) {
                 let now = clients.lock().unwrap().clone();
                 let since = support::clock::boot_us();
-                assert_eq!(ask_any(&now).await, 200, "somebody is refused");
+                assert_eq!(ask_any(&now).await, 200, "a request was rejected");
                 longest.fetch_max(support::clock::elapsed_since(since).as_millis() as u64, Ordering::Relaxed);
-                asked.fetch_add(1, Ordering::Relaxed);
+                sent.fetch_add(1, Ordering::Relaxed);
             }
         }
     });
     let endpoints: Vec<String> = cluster.nodes.iter().map(support::GatewayProcess::base_url).collect();
     let endpoints = endpoints.join(",");
     let key = cluster.nodes[0].admin_key().unwrap();
-    let words = ["database", "move", "--from", &old, "--to", &url, "--endpoint", &endpoints, "--admin-key", &key];
-    let began = support::clock::boot_us();
+    let args = ["database", "move", "--from", &old, "--to", &url, "--endpoint", &endpoints, "--admin-key", &key];
+    let started = support::clock::boot_us();
     let mut moving =
-        command(&words).stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
+        command(&args).stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
     let mut output = tokio::io::BufReader::new(moving.stdout.take().unwrap()).lines();
     let wait = PATIENCE * if many.is_some() { 60 } else { 1 };
     let first = tokio::time::timeout(wait, output.next_line()).await.unwrap().unwrap();
     assert!(first.as_ref().is_some_and(|line| line.contains("Copied all data to")), "{first:?}");
-    let copied = support::clock::elapsed_since(began);
+    let copied = support::clock::elapsed_since(started);
     // A key is created while the nodes switch over.
     let late = cluster.clients[0].create_key(&json!({ "name": "late" })).await.unwrap();
     for node in 1..=3 {
@@ -244,24 +245,24 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
     assert!(ended.unwrap().unwrap().success(), "the process exits automatically");
     stop.store(true, Ordering::Relaxed);
     traffic.await.unwrap();
-    let asked = asked.load(Ordering::Relaxed);
-    assert!(asked > 20);
+    let sent = sent.load(Ordering::Relaxed);
+    assert!(sent > 20);
     for client in &cluster.clients {
         assert_eq!(client.with_key(&late).chat(&sized("m", "x", 60)).await.unwrap().status, 200);
     }
     // Every request has a usage record, including the requests that were recorded in the old database.
-    let all = asked + 3 + 3 + many.map_or(0, |(_, rows)| rows);
+    let all = sent + 3 + 3 + many.map_or(0, |(_, rows)| rows);
     let count = "SELECT count(*) FROM usage_entries";
     until(async || server.sql("next", count).is_ok_and(|count| count.trim() == all.to_string())).await;
     let used = done(&cluster.nodes[0], &["database", "status"]).await;
     let names: Vec<&str> = used["nodes"].as_array().unwrap().iter().filter_map(|node| node["name"].as_str()).collect();
     assert!(names.len() == 3 && names.iter().all(|name| name.ends_with("/next")), "{used}");
-    if let Some((people, rows)) = many {
+    if let Some((users, rows)) = many {
         let copied = copied.as_secs_f64();
         let longest = longest.load(Ordering::Relaxed);
         let _ = writeln!(
             std::io::stderr(),
-            "{people} people, {rows} usage rows: there after {copied:.0} s; {asked} requests meanwhile, none refused, the longest {longest} ms"
+            "{users} people, {rows} usage rows: there after {copied:.0} s; {sent} requests meanwhile, none refused, the longest {longest} ms"
         );
     }
 }
@@ -274,15 +275,15 @@ async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
     let keys = app.gateway.data_dir().with_extension("keys");
     let sync = async |text: &str, more: &[&str]| {
         std::fs::write(&file, text).unwrap();
-        let words = ["user", "sync", file.to_str().unwrap()];
-        gateway(&app.gateway, &[&words, more].concat()).await
+        let args = ["user", "sync", file.to_str().unwrap()];
+        gateway(&app.gateway, &[&args, more].concat()).await
     };
     let first = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;75,50\nTom Weiß;tom@example.com;Süd;1.000\n";
     let planned = said(&sync(first, &["--dry-run"]).await);
     assert!(planned.contains("Tom Weiß") && planned.contains("$1,000.00"), "{planned}");
-    assert!(said(&sync(first, &[]).await).contains("not confirmed"), "nobody is changed without a word");
-    let made = sync(first, &["--yes", "--keys", keys.to_str().unwrap()]).await;
-    assert!(said(&made).contains("2 created") && made.status.success(), "{}", said(&made));
+    assert!(said(&sync(first, &[]).await).contains("not confirmed"), "no user is changed without confirmation");
+    let applied = sync(first, &["--yes", "--keys", keys.to_str().unwrap()]).await;
+    assert!(said(&applied).contains("2 created") && applied.status.success(), "{}", said(&applied));
     let mode = std::fs::metadata(&keys).unwrap().permissions().mode();
     let text = std::fs::read_to_string(&keys).unwrap();
     assert_eq!(mode & 0o777, 0o600);
@@ -298,10 +299,13 @@ async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
     until(async || toms.chat(&sized("m", "x", 60)).await.unwrap().status == 200).await;
     let again = said(&sync(next, &["--yes"]).await);
     assert!(again.contains("2 users unchanged"), "{again}");
-    let wrong = sync("Name;Budget USD\nAnn Lee;0\nSumme;80\n", &["--yes"]).await;
-    let wrong_said = said(&wrong);
-    assert!(wrong_said.contains("0 is not a valid limit") && wrong_said.contains("a totals row"), "{wrong_said}");
-    assert!(!wrong.status.success());
+    let invalid = sync("Name;Budget USD\nAnn Lee;0\nSumme;80\n", &["--yes"]).await;
+    let invalid_output = said(&invalid);
+    assert!(
+        invalid_output.contains("0 is not a valid limit") && invalid_output.contains("a totals row"),
+        "{invalid_output}"
+    );
+    assert!(!invalid.status.success());
 }
 
 #[tokio::test]
@@ -326,17 +330,17 @@ async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
     let key =
         app.client.create_key(&json!({ "name": "asks", "budget_nano_usd": 2_000_000_000, "rpm": 60 })).await.unwrap();
     let ask = async |client: &GatewayClient, path: &str| {
-        let answer = client.request(Method::GET, path).send().await.unwrap();
-        (answer.status().as_u16(), answer.json::<Value>().await.unwrap())
+        let response = client.request(Method::GET, path).send().await.unwrap();
+        (response.status().as_u16(), response.json::<Value>().await.unwrap())
     };
-    let own = app.client.with_key(&key);
-    let (status, said) = ask(&own, "/key/info").await;
+    let key_client = app.client.with_key(&key);
+    let (status, info) = ask(&key_client, "/key/info").await;
     assert_eq!(
-        (status, &said["info"]["max_budget"], &said["info"]["key_alias"]),
+        (status, &info["info"]["max_budget"], &info["info"]["key_alias"]),
         (200, &json!(2.0), &json!("asks")),
-        "{said}"
+        "{info}"
     );
-    assert_eq!(ask(&own, &format!("/key/info?key={}", app.client.key())).await.0, 403);
+    assert_eq!(ask(&key_client, &format!("/key/info?key={}", app.client.key())).await.0, 403);
     let admin = app.client.with_key(app.client.admin_key());
     let (status, other) = ask(&admin, &format!("/key/info?key={key}")).await;
     assert!(status == 200 && !other.to_string().contains(&key), "{other}");
@@ -369,6 +373,6 @@ async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
         let took = support::clock::elapsed_since(since);
         assert!(took < Duration::from_secs(2), "{args:?} took {took:?}");
     }
-    let refused = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
-    assert!(said(&refused).contains("a date such as 2027-01-31"));
+    let rejected = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
+    assert!(said(&rejected).contains("a date such as 2027-01-31"));
 }

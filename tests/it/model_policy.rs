@@ -193,9 +193,9 @@ async fn stored_responses_and_request_details_belong_to_the_end_user() {
     assert_eq!(create("ann", &id).await.status, 200);
     assert_eq!(send("ann", Method::DELETE, &path, Value::Null).await.status, 200);
 
-    let why = format!("/api/v1/me/why?id={}", created.header("x-request-id"));
-    until(async || get("ann", &why).await.status == 200).await;
-    assert_eq!(get("bob", &why).await.status, 404);
+    let why_path = format!("/api/v1/me/why?id={}", created.header("x-request-id"));
+    until(async || get("ann", &why_path).await.status == 200).await;
+    assert_eq!(get("bob", &why_path).await.status, 404);
 
     let by_body = client_with(&app, json!({"name": "libre", "people_by": "user"})).await;
     let id =

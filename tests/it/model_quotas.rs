@@ -27,11 +27,11 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
 
     let all = join_all((0..18).map(|turn| ask(turn, ["dear-1", "dear-2", "best"][turn / 6]))).await;
     assert_eq!(all.iter().filter(|reply| reply.status == 200).count(), 5);
-    let refused = ask(1, "best").await;
-    let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
+    let rejected = ask(1, "best").await;
+    let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
     assert!(
         message.contains("Team \"core\" (on model \"best\") has exhausted the monthly budget of $5.00"),
-        "{refused:?}"
+        "{rejected:?}"
     );
     assert_eq!(ask(2, "cheap").await.status, 200);
     assert_eq!(done(node, &["usage", "verify"]).await["agree"], true);

@@ -33,18 +33,18 @@ async fn one_command_adds_a_model_that_serves_its_first_response() {
     assert_eq!(app.upstream.calls()[before].json()["model"], "behind");
 
     // Mistakes are reported before any request is routed to the model.
-    let refused = async |args: &[&str]| {
-        let ran = gateway(&app.gateway, args).await;
-        assert_ne!(ran.status.code(), Some(0), "{args:?}: {}", said(&ran));
-        said(&ran)
+    let rejection_of = async |args: &[&str]| {
+        let output = gateway(&app.gateway, args).await;
+        assert_ne!(output.status.code(), Some(0), "{args:?}: {}", said(&output));
+        said(&output)
     };
-    assert!(refused(&add).await.contains("already exists"));
-    assert!(refused(&["model", "add", "m", "--url", &url]).await.contains("is defined in a configuration file"));
-    let nobody = refused(&["model", "add", "other", "--url", "http://127.0.0.1:9/v1"]).await;
-    assert!(nobody.contains("cannot connect to the provider"), "{nobody}");
-    let slip = refused(&["model", "set", "new", "--set", "max_rsp=5"]).await;
-    assert!(slip.contains("did you mean `max_rps`?"), "{slip}");
-    assert!(refused(&["model", "set", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
+    assert!(rejection_of(&add).await.contains("already exists"));
+    assert!(rejection_of(&["model", "add", "m", "--url", &url]).await.contains("is defined in a configuration file"));
+    let unreachable = rejection_of(&["model", "add", "other", "--url", "http://127.0.0.1:9/v1"]).await;
+    assert!(unreachable.contains("cannot connect to the provider"), "{unreachable}");
+    let typo = rejection_of(&["model", "set", "new", "--set", "max_rsp=5"]).await;
+    assert!(typo.contains("did you mean `max_rps`?"), "{typo}");
+    assert!(rejection_of(&["model", "set", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
 
     // The model's limit is stored in the ledger, and more targets can be added.
     done(&app.gateway, &["model", "set", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
@@ -58,7 +58,7 @@ async fn one_command_adds_a_model_that_serves_its_first_response() {
 
     // A model cannot be removed while an alias refers to it, but an unreferenced model can.
     done(&app.gateway, &["alias", "set", "best", "new"]).await;
-    let message = refused(&["model", "remove", "new", "--yes"]).await;
+    let message = rejection_of(&["model", "remove", "new", "--yes"]).await;
     assert!(message.contains("Cannot delete model \"new\", because alias \"best\" refers to it."), "{message}");
     done(&app.gateway, &["alias", "remove", "best"]).await;
     done(&app.gateway, &["model", "remove", "new", "--yes"]).await;
@@ -96,12 +96,12 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     std::fs::write(&file, said(&gateway(&app.gateway, &["config", "export"]).await)).unwrap();
     let same = gateway(&app.gateway, &["config", "diff", file.to_str().unwrap()]).await;
     assert_eq!((same.status.code(), said(&same).trim()), (Some(0), "No changes."));
-    let (refused, said) = app
+    let (status_code, said) = app
         .client
         .admin(Method::PUT, "/models/own", Some(&json!({ "set": { "api_key": "file:/etc/hostname" } })))
         .await
         .unwrap();
-    assert!(refused == 400 && said.to_string().contains("[secrets]"), "{said}");
+    assert!(status_code == 400 && said.to_string().contains("[secrets]"), "{said}");
 }
 
 #[tokio::test]
@@ -130,11 +130,11 @@ async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     done(&app.gateway, &["config", "apply", path]).await;
     assert_eq!([status(&app.client, "a").await, status(&app.client, "c").await], [404, 200]);
     std::fs::write(&file, format!("{text}fallback = [\"nobody\"]\n")).unwrap();
-    let refused = gateway(&app.gateway, &["config", "apply", path]).await;
+    let rejected = gateway(&app.gateway, &["config", "apply", path]).await;
     assert!(
-        said(&refused).contains("model \"c\" invalid, so it was not saved. `fallback` refers to model \"nobody\""),
+        said(&rejected).contains("model \"c\" invalid, so it was not saved. `fallback` refers to model \"nobody\""),
         "{}",
-        said(&refused)
+        said(&rejected)
     );
     assert_eq!(status(&app.client, "c").await, 200);
 }
@@ -151,8 +151,8 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
         &["price", "set", "m", "--input-usd-per-million", "3", "--output-usd-per-million", "15"],
         &["time-rule", "set", "night", "--from", "20:00", "--to", "06:00", "--set", "team:search.rps=50"],
     ] {
-        let ran = gateway(&app.gateway, args).await;
-        assert!(ran.status.success(), "{args:?}: {}", said(&ran));
+        let output = gateway(&app.gateway, args).await;
+        assert!(output.status.success(), "{args:?}: {}", said(&output));
     }
     let path = app.gateway.data_dir().with_extension("all");
     let file = path.to_str().unwrap();
@@ -209,8 +209,8 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     // The last section is rejected, so the earlier sections are not applied either.
     let broken = changed.replace("rps = 9\n", "rps = 11\n").replace("\"monitor\"", "\"sometimes\"");
     std::fs::write(&path, format!("{broken}\n[provider.local.more]\ndialect = \"loopback\"\n")).unwrap();
-    let refused = gateway(&app.gateway, &["config", "apply", file]).await;
-    assert!(said(&refused).contains("Nothing was changed"), "{}", said(&refused));
+    let rejected = gateway(&app.gateway, &["config", "apply", file]).await;
+    assert!(said(&rejected).contains("Nothing was changed"), "{}", said(&rejected));
     assert_eq!(done(&app.gateway, &["team", "show", "search"]).await["rps"], 9);
     assert_eq!(status(&app.client, "more").await, 404);
 }
@@ -240,7 +240,7 @@ async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixe
 
 /// The state of a model from the start of one change until the next change has completed.
 ///
-/// A value of 0 in `is` means that the model does not exist. Any other value is the number that its responses contain.
+/// A `version` of 0 means that the model does not exist. Any other value is the number that its responses contain.
 #[derive(Clone, Copy, Debug)]
 struct State {
     from_us: u64,
@@ -257,8 +257,8 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
     const MODELS: usize = 100;
     /// The number of administrators who change models concurrently.
     const AT_ONCE: usize = 4;
-    let says = |text: &str| Reply::default().text(text);
-    let script = Script::default().on_model("v1", says("v1")).on_model("v2", says("v2"));
+    let reply_with = |text: &str| Reply::default().text(text);
+    let script = Script::default().on_model("v1", reply_with("v1")).on_model("v2", reply_with("v2"));
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(100_000)).script(script);
     let mut cluster = builder.start().await.unwrap();
     let url = cluster.upstream.base_url();
@@ -278,27 +278,27 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                     return;
                 }
                 let model = turn * 7 % MODELS;
-                let began = clock::boot_us();
+                let started = clock::boot_us();
                 let body = sized(&format!("added-{model}"), "x", 40);
                 // A client tries another node if one does not respond.
-                let mut answer = None;
+                let mut outcome = None;
                 for attempt in 0..3 {
-                    let asked = clients[(turn + attempt) % 3].chat(&body).await;
-                    if let Some(reply) = asked.ok().filter(|reply| [200, 404].contains(&reply.status)) {
-                        answer = Some(reply);
+                    let result = clients[(turn + attempt) % 3].chat(&body).await;
+                    if let Some(reply) = result.ok().filter(|reply| [200, 404].contains(&reply.status)) {
+                        outcome = Some(reply);
                         break;
                     }
                 }
-                let Some(reply) = answer else { continue };
+                let Some(reply) = outcome else { continue };
                 let ended = clock::boot_us();
                 let text = reply.json()["choices"][0]["message"]["content"].as_str().unwrap_or_default().to_owned();
                 let seen: u64 = if reply.status == 404 { 0 } else { text.trim_start_matches('v').parse().unwrap() };
                 let all = states.lock().unwrap()[&model].clone();
-                let is_it = |state: &State| {
+                let matches_state = |state: &State| {
                     let until_us = state.until_us.saturating_add(IN_FORCE_WITHIN_US);
-                    state.is == seen && state.from_us <= ended && until_us >= began
+                    state.is == seen && state.from_us <= ended && until_us >= started
                 };
-                assert!(all.iter().any(is_it), "added-{model} was {seen} from {began} to {ended}: {all:?}");
+                assert!(all.iter().any(matches_state), "added-{model} was {seen} from {started} to {ended}: {all:?}");
                 served.fetch_add(1, Ordering::Relaxed);
             }
         });
@@ -320,7 +320,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                     Ok((404, _)) if state == 0 && attempt > 0 => return,
                     // Other administrators are changing models concurrently.
                     Ok((412, _)) => {}
-                    Ok((400..=499, said)) => panic!("added-{model} to {state}: {said}"),
+                    Ok((400..=499, response)) => panic!("added-{model} to {state}: {response}"),
                     _ => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
             }
@@ -331,7 +331,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
         before.until_us = clock::boot_us();
     };
     for (down, state) in [(0, 1), (1, 2), (2, 0)] {
-        let began = clock::boot_us();
+        let started = clock::boot_us();
         let alive: Vec<usize> = (0..3).filter(|node| *node != down).collect();
         for first in (0..MODELS).step_by(AT_ONCE) {
             if first == MODELS / 4 / AT_ONCE * AT_ONCE {
@@ -343,7 +343,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
             let some = first..MODELS.min(first + AT_ONCE);
             join_all(some.map(|model| change(&cluster, &alive, model, state))).await;
         }
-        let each_ms = (clock::boot_us() - began) / 1_000 / MODELS as u64;
+        let each_ms = (clock::boot_us() - started) / 1_000 / MODELS as u64;
         crate::rig::report(&format!("a change takes {each_ms} ms while node {} dies and comes back", down + 1));
     }
     // Keep the traffic running after the last change.
@@ -372,9 +372,9 @@ async fn dev_mode_serves_providers_with_keys_in_the_environment_and_shows_no_key
 async fn commands_cannot_change_file_managed_models() {
     let app = app().pool("m", |pool| pool).set("node.models", "file").start().await.unwrap();
     let add = ["model", "add", "new", "--url", &app.upstream.base_url()];
-    let refused = gateway(&app.gateway, &add).await;
-    assert_ne!(refused.status.code(), Some(0));
-    assert!(said(&refused).contains("Models can only be changed in the configuration files"), "{}", said(&refused));
+    let rejected = gateway(&app.gateway, &add).await;
+    assert_ne!(rejected.status.code(), Some(0));
+    assert!(said(&rejected).contains("Models can only be changed in the configuration files"), "{}", said(&rejected));
     assert_eq!((status(&app.client, "new").await, status(&app.client, "m").await), (404, 200));
 }
 
@@ -386,20 +386,20 @@ async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
     assert_eq!(status(&app.client, "new").await, 200);
     assert_eq!(app.upstream.calls().last().unwrap().header("authorization"), Some("Bearer sk-of-vault"));
 
-    let ran = app.gateway.data_dir().with_extension("ran");
-    let command = format!("command:touch '{}'", ran.display());
+    let marker_file = app.gateway.data_dir().with_extension("ran");
+    let command = format!("command:touch '{}'", marker_file.display());
     let target = json!({ "name": "east", "base_url": url, "api_key": command });
     for set in [json!({ "base_url": url, "api_key": command }), json!({ "targets": [target] })] {
         let body = json!({ "set": set });
-        let (code, answer) = app.client.admin(Method::PUT, "/models/other", Some(&body)).await.unwrap();
+        let (code, response) = app.client.admin(Method::PUT, "/models/other", Some(&body)).await.unwrap();
         assert!(
-            code == 400 && answer["error"]["message"].as_str().unwrap().contains("Send the key itself"),
-            "{answer}"
+            code == 400 && response["error"]["message"].as_str().unwrap().contains("Send the key itself"),
+            "{response}"
         );
     }
     let rule = json!({ "mode": "redact", "guardrail": url, "service_key": command });
-    let (code, answer) = app.client.admin(Method::PUT, "/firewall/rules/policy", Some(&rule)).await.unwrap();
-    assert!(code < 500, "{answer}");
+    let (code, response) = app.client.admin(Method::PUT, "/firewall/rules/policy", Some(&rule)).await.unwrap();
+    assert!(code < 500, "{response}");
     status(&app.client, "m").await;
-    assert!(!ran.exists(), "a request had a command run");
+    assert!(!marker_file.exists(), "a request had a command run");
 }

@@ -103,8 +103,8 @@ fn names_of(text: &str, depth: usize) -> Vec<String> {
 /// Returns the top-level modules that each top-level module of a crate uses, excluding tests.
 pub(crate) fn uses_of(folder: &str) -> Uses {
     let files = files(&[".rs"]);
-    let own: Vec<_> = files.iter().filter(|(path, _)| path.starts_with(folder) && !is_test(path)).collect();
-    let (_, lib) = own.iter().find(|(path, _)| path.ends_with("/lib.rs")).expect("a crate has a lib.rs");
+    let sources: Vec<_> = files.iter().filter(|(path, _)| path.starts_with(folder) && !is_test(path)).collect();
+    let (_, lib) = sources.iter().find(|(path, _)| path.ends_with("/lib.rs")).expect("a crate has a lib.rs");
     let modules: BTreeSet<&str> =
         lib.lines().filter_map(|line| line.split("mod ").nth(1)?.strip_suffix(';')).map(str::trim).collect();
     assert!(modules.len() > 10, "the modules were not found");
@@ -115,7 +115,7 @@ pub(crate) fn uses_of(folder: &str) -> Uses {
         names.split(|c: char| !c.is_alphanumeric() && c != '_').for_each(|name| _ = shown.insert(name, module));
     }
     let mut uses = Uses::new();
-    for (path, text) in own.iter().filter(|(path, _)| !path.ends_with("/lib.rs")) {
+    for (path, text) in sources.iter().filter(|(path, _)| !path.ends_with("/lib.rs")) {
         let path: Vec<_> =
             path[folder.len()..].trim_end_matches(".rs").split('/').filter(|&name| name != "mod").collect();
         let used =
@@ -133,8 +133,9 @@ fn names(text: &str, depth: usize) -> BTreeSet<String> {
 
 /// Returns the names that a file uses from the module that has the path `prefix` and is `depth` levels up.
 fn names_below(text: &str, prefix: &str, depth: usize) -> BTreeSet<String> {
-    let own = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
-    let code: String = own.lines().map(|line| line.split("//").next().unwrap_or_default().to_owned() + "\n").collect();
+    let non_test_code = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
+    let code: String =
+        non_test_code.lines().map(|line| line.split("//").next().unwrap_or_default().to_owned() + "\n").collect();
     let up = "super::".repeat(depth);
     let mut names = BTreeSet::new();
     for start in [prefix, &up] {

@@ -31,10 +31,10 @@ fn total(all: impl IntoIterator<Item = Numbers>) -> Numbers {
     all.into_iter().fold([0; 8], |sum, one| std::array::from_fn(|at| sum[at] + one[at]))
 }
 
-async fn export(app: &TestApp, words: &[&str]) -> String {
-    let ran = gateway(&app.gateway, &[&["usage", "export"], words].concat()).await;
-    assert!(ran.status.success(), "{words:?}: {}", said(&ran));
-    String::from_utf8(ran.stdout).unwrap()
+async fn export(app: &TestApp, args: &[&str]) -> String {
+    let output = gateway(&app.gateway, &[&["usage", "export"], args].concat()).await;
+    assert!(output.status.success(), "{args:?}: {}", said(&output));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 fn csv_rows(text: &str) -> Vec<Row> {

@@ -44,12 +44,12 @@ async fn nodes_serve_with_certificates_and_one_using_another_nodes_is_rejected()
         assert!(!node.log().contains("rejected a request from a peer"), "{}", node.log());
     }
     // Node 3 restarts with node 2's certificate, and then with a certificate from another CA.
-    let own = cluster.nodes[2].config().unwrap().clone();
+    let original_config = cluster.nodes[2].config().unwrap().clone();
     let other = TestCa::new().unwrap().write(&cluster.dir().join("other"), 3).unwrap();
     let of_2 = cluster.authority().unwrap().write(&cluster.dir().join("of-2"), 2).unwrap();
     for (files, reason) in [(of_2, "the certificate was not issued for node-3"), (other, "fatal alert")] {
         cluster.nodes[2].kill9().await.unwrap();
-        cluster.nodes[2].set_config(own.clone().certificates(&files));
+        cluster.nodes[2].set_config(original_config.clone().certificates(&files));
         cluster.restart(3).await.unwrap();
         // Which node it calls depends on which node it believes is the leader, but it requests votes from both.
         for node in [1, 2] {
@@ -58,7 +58,7 @@ async fn nodes_serve_with_certificates_and_one_using_another_nodes_is_rejected()
         }
     }
     cluster.nodes[2].kill9().await.unwrap();
-    cluster.nodes[2].set_config(own);
+    cluster.nodes[2].set_config(original_config);
     cluster.restart(3).await.unwrap();
     cluster.leader().await.unwrap();
     serves(&cluster.clients[2]).await;
@@ -88,10 +88,11 @@ async fn a_peer_without_a_certificate_from_the_ca_is_rejected_and_logged_once() 
         let foreign = TestCa::new().unwrap().issue_for_node(2).unwrap();
         caller(&cluster, Some(foreign)).post(&url).send().await.unwrap_err();
         // The certificate is valid for the cluster, but no node would send this request.
-        let own = cluster.authority().unwrap().issue_for_node(2).unwrap();
-        let call = caller(&cluster, Some(own)).post(&url).header("content-type", "application/grpc").body(&[0; 5][..]);
-        let answer = call.send().await;
-        assert_ne!(answer.unwrap().headers().get("grpc-status").unwrap(), "0");
+        let valid_files = cluster.authority().unwrap().issue_for_node(2).unwrap();
+        let call =
+            caller(&cluster, Some(valid_files)).post(&url).header("content-type", "application/grpc").body(&[0; 5][..]);
+        let response = call.send().await;
+        assert_ne!(response.unwrap().headers().get("grpc-status").unwrap(), "0");
     }
     for reason in
         ["corrupt message", "no certificates", "invalid peer certificate", "is missing the tokligence-version header"]

@@ -31,8 +31,8 @@ fn answer(prompt: u64) -> Reply {
 }
 
 /// Returns each model of an import together with the change that was made to it.
-fn changes(answer: &Value) -> Vec<(&str, &str)> {
-    let changes = answer["changes"].as_array().unwrap().iter();
+fn changes(response: &Value) -> Vec<(&str, &str)> {
+    let changes = response["changes"].as_array().unwrap().iter();
     changes.map(|row| (row["model"].as_str().unwrap(), row["change"].as_str().unwrap())).collect()
 }
 
@@ -78,11 +78,14 @@ async fn catalog_prices_are_charged_exactly() {
 async fn an_invalid_catalog_changes_nothing_and_reports_why() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let file = app.gateway.data_dir().join("prices.txt");
-    for (text, said) in [("<html>", "is not valid JSON"), ("{}", "contains no model"), ("", "is empty")] {
+    for (text, expected_text) in [("<html>", "is not valid JSON"), ("{}", "contains no model"), ("", "is empty")] {
         std::fs::write(&file, text).unwrap();
-        let ran = gateway(&app, &["price", "import", file.to_str().unwrap()]).await;
-        let error = String::from_utf8_lossy(&ran.stderr).into_owned();
-        assert!(ran.status.code() == Some(2) && error.contains(said) && error.contains("prices.txt"), "{error}");
+        let output = gateway(&app, &["price", "import", file.to_str().unwrap()]).await;
+        let error = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(
+            output.status.code() == Some(2) && error.contains(expected_text) && error.contains("prices.txt"),
+            "{error}"
+        );
     }
     assert_eq!(done(&app, &["price", "list"]).await[0]["source"], Value::Null);
 }

@@ -182,18 +182,18 @@ async fn a_request_can_lower_its_priority_but_raise_it_only_to_its_keys_ceiling(
         body
     };
     let plain = sized("m", "hello", 100);
-    let asked = |priority: u8| vec![("x-tokligence-priority", priority.to_string())];
+    let priority_header = |priority: u8| vec![("x-tokligence-priority", priority.to_string())];
     let cases = [
         (plain.clone(), Vec::new(), 5),
-        (plain.clone(), asked(7), 7),
-        (plain.clone(), asked(4), 4),
-        (plain.clone(), asked(0), 3),
+        (plain.clone(), priority_header(7), 7),
+        (plain.clone(), priority_header(4), 4),
+        (plain.clone(), priority_header(0), 3),
         (plain.clone(), vec![("x-tokligence-priority", "Background".to_owned())], 9),
-        (plain, asked(31), 9),
+        (plain, priority_header(31), 9),
         (tier("priority"), Vec::new(), 3),
         (tier("flex"), Vec::new(), 7),
         (tier("default"), Vec::new(), 5),
-        (tier("priority"), asked(6), 6),
+        (tier("priority"), priority_header(6), 6),
     ];
     for (body, headers, expected) in cases {
         let reply = begin(&client, body.clone(), &headers).await.unwrap();
@@ -201,9 +201,9 @@ async fn a_request_can_lower_its_priority_but_raise_it_only_to_its_keys_ceiling(
         let row = row_of(&client, reply.header("x-request-id")).await;
         assert_eq!(row["priority"], expected, "{body} {headers:?}");
     }
-    let refused = client.chat_with(&sized("m", "hello", 100), &[("x-tokligence-priority", "hihg")]).await.unwrap();
-    assert_eq!((refused.status, &refused.json()["error"]["param"]), (400, &json!("x-tokligence-priority")));
-    assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with("`high`."), "{}", refused.json());
+    let rejected = client.chat_with(&sized("m", "hello", 100), &[("x-tokligence-priority", "hihg")]).await.unwrap();
+    assert_eq!((rejected.status, &rejected.json()["error"]["param"]), (400, &json!("x-tokligence-priority")));
+    assert!(rejected.json()["error"]["message"].as_str().unwrap().ends_with("`high`."), "{}", rejected.json());
     assert_eq!(usage_rows(&client, 10).await.len(), 10);
 }
 

@@ -10,7 +10,7 @@ use support::{Call, Cluster, ClusterBuilder, Pool, ProviderLimits, Reply, Script
 /// The number of concurrent requests per node.
 const CLIENTS: usize = 12;
 
-/// The duration of the load. Measurement starts after `WARM`.
+/// The duration of the load. Measurement starts after `WARM_UP`.
 const LOAD: Duration = Duration::from_secs(14);
 const WARM: Duration = Duration::from_secs(4);
 
@@ -29,35 +29,35 @@ fn bounds() -> (f64, f64) {
 }
 
 fn hold(calls: &[Call], per_sec: f64) {
-    let (used, refused) = share_of(calls, per_sec);
-    report(&format!("used {:.1} % of what the provider allows; {:.2} % refused", used * 100.0, refused * 100.0));
+    let (used, rejected) = share_of(calls, per_sec);
+    report(&format!("used {:.1} % of what the provider allows; {:.2} % rejected", used * 100.0, rejected * 100.0));
     let (used_min, refused_max) = bounds();
-    assert!(used >= used_min && refused < refused_max, "{used}, {refused}");
+    assert!(used >= used_min && rejected < refused_max, "{used}, {rejected}");
 }
 
 /// Keeps every node busy, and returns the requests that the provider received after the warm-up.
 async fn load(cluster: &Cluster, ask: impl Fn(usize) -> Json) -> Vec<Call> {
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     let clients = cluster.clients.iter().flat_map(|client| (0..CLIENTS).map(move |_| client));
     let busy = clients.enumerate().map(|(number, client)| {
         let ask = &ask;
         async move {
-            while clock::elapsed_since(began) < LOAD {
+            while clock::elapsed_since(started) < LOAD {
                 let reply = client.chat(&ask(number)).await.unwrap();
                 assert_eq!(reply.status, 200, "{}", reply.json());
             }
         }
     });
     futures_util::future::join_all(busy).await;
-    let warm = began + u64::try_from(WARM.as_micros()).unwrap();
-    let until = began + u64::try_from(LOAD.as_micros()).unwrap();
+    let warm = started + u64::try_from(WARM.as_micros()).unwrap();
+    let until = started + u64::try_from(LOAD.as_micros()).unwrap();
     cluster.upstream.calls().into_iter().filter(|call| (warm..until).contains(&call.arrived_us)).collect()
 }
 
 fn share_of(calls: &[Call], per_sec: f64) -> (f64, f64) {
     let served = calls.iter().filter(|call| call.status == 200).count() as f64;
-    let refused = calls.len() as f64 - served;
-    (served / (per_sec * (LOAD - WARM).as_secs_f64()), refused / calls.len() as f64)
+    let rejected = calls.len() as f64 - served;
+    (served / (per_sec * (LOAD - WARM).as_secs_f64()), rejected / calls.len() as f64)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -88,9 +88,9 @@ fn chat_bill(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'st
 
 /// Builds a bill in the Responses format. Source: developers.openai.com, Responses API reference and file search.
 fn responses_bill(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
-    let said = json!({"type": "message", "id": "msg_1", "status": "completed", "role": "assistant",
+    let message = json!({"type": "message", "id": "msg_1", "status": "completed", "role": "assistant",
         "content": [{"type": "output_text", "text": "so", "annotations": []}]});
-    let items: Vec<Value> = items.iter().cloned().chain([said]).collect();
+    let items: Vec<Value> = items.iter().cloned().chain([message]).collect();
     let response = |status: &str, items: &[Value], usage: &Value| {
         json!({"id": "resp_1", "object": "response", "created_at": 1, "status": status, "model": "gpt", "output": items,
             "service_tier": "default", "usage": usage})
@@ -112,19 +112,19 @@ fn responses_bill(items: &[Value], usage: Value, booked: [u64; 3], incomplete: O
 
 /// Builds a bill in the Gemini format. Source: ai.google.dev, URL context and grounding with Google Search.
 fn gemini_bill(usage: Value, grounding: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
-    let answer = |text: &str, more: Value| {
-        let mut answer = json!({"candidates": [{"index": 0, "content": {"role": "model", "parts": [{"text": text}]}}],
+    let response = |text: &str, more: Value| {
+        let mut response = json!({"candidates": [{"index": 0, "content": {"role": "model", "parts": [{"text": text}]}}],
             "modelVersion": "gemini-3-flash", "responseId": "r"});
         for (name, value) in more.as_object().unwrap() {
-            let at = if name == "usageMetadata" { &mut answer } else { &mut answer["candidates"][0] };
+            let at = if name == "usageMetadata" { &mut response } else { &mut response["candidates"][0] };
             at[name] = value.clone();
         }
-        answer
+        response
     };
     let last = json!({"finishReason": "STOP", "groundingMetadata": grounding, "usageMetadata": usage});
     let begin = json!({"usageMetadata": {"promptTokenCount": usage["promptTokenCount"]}});
-    let stream = vec![answer("s", begin), answer("o", last.clone())];
-    Bill { model: "gemini-3-flash", whole: answer("so", last), stream, booked, incomplete }
+    let stream = vec![response("s", begin), response("o", last.clone())];
+    Bill { model: "gemini-3-flash", whole: response("so", last), stream, booked, incomplete }
 }
 
 fn bills() -> Vec<Bill> {
@@ -169,7 +169,7 @@ fn bills() -> Vec<Bill> {
 fn asks(model: &str, is_stream: bool) -> [(String, Value); 2] {
     let messages = json!([{"role": "user", "content": "hi"}]);
     let chat = json!({"model": model, "max_tokens": 50, "stream": is_stream, "messages": messages});
-    let own = match model {
+    let native = match model {
         "claude-sonnet-5-5" => ("/anthropic/v1/messages".to_owned(), chat.clone()),
         "gpt-responses" => {
             ("/v1/responses".to_owned(), json!({"model": model, "stream": is_stream, "input": "hi", "store": false}))
@@ -181,7 +181,7 @@ fn asks(model: &str, is_stream: bool) -> [(String, Value); 2] {
         }
         _ => ("/v1/chat/completions".to_owned(), chat.clone()),
     };
-    [own, ("/v1/chat/completions".to_owned(), chat)]
+    [native, ("/v1/chat/completions".to_owned(), chat)]
 }
 
 fn streamed(model: &str, events: &[Value]) -> Reply {
@@ -272,28 +272,28 @@ async fn impossible_usage_is_charged_at_worst_case_flagged_and_reported_once_a_d
     let hook = Hook::start(&[500]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("prices.m.output_nano_usd_per_1k", 1_000_000);
     let app = app.set("quotas.alert_url", hook.url()).start().await.unwrap();
-    let says = |completion: u64| {
+    let reply_reporting = |completion: u64| {
         Reply::default()
             .usage(Usage::Raw(json!({"prompt_tokens": 10, "completion_tokens": completion, "total_tokens": 0})))
     };
     let written = 100 - prompt_tokens("x");
     // A reported usage of ten million tokens is accepted. One more token makes it implausible.
-    for (said, expected) in [
+    for (reported, expected) in [
         (9_999_990, json!([9_999_990_u64, 10_000_000, 9_999_990_000_u64, null])),
         (9_999_991, json!([written, 100, written * 1_000, "implausible"])),
         (u64::MAX, json!([written, 100, written * 1_000, "implausible"])),
     ] {
-        app.upstream.set(says(said));
+        app.upstream.set(reply_reporting(reported));
         let reply = app.client.chat(&sized("m", "x", 100)).await.unwrap();
         let row = row_of(&app.client, reply.header("x-request-id")).await;
         let booked = ["completion_tokens", "charged_tokens", "cost_nano_usd", "incomplete"].map(|name| &row[name]);
-        assert_eq!(json!(booked), expected, "{said}");
+        assert_eq!(json!(booked), expected, "{reported}");
     }
     // The webhook rejected the first delivery attempt.
     let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(2)).await.unwrap();
-    let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
-    assert_eq!(told[0], told[1]);
-    let alert = ["type", "name", "pool", "charged_tokens"].map(|name| &told[0][name]);
+    let alerts: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
+    assert_eq!(alerts[0], alerts[1]);
+    let alert = ["type", "name", "pool", "charged_tokens"].map(|name| &alerts[0][name]);
     assert_eq!(json!(alert), json!(["usage_implausible", "test", "m", 100]));
     assert_eq!(hook.calls().len(), 2);
 }

@@ -103,7 +103,7 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
         (ReplyAction::CutAfter { chunks: 0, reset: true }, false),
         (ReplyAction::Answer, true),
     ] {
-        let what = format!("{act:?}");
+        let case = format!("{act:?}");
         let before = (a.stats().requests, b.stats().requests);
         a.set(Reply {
             act,
@@ -112,16 +112,16 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
         let mut seen = Vec::new();
         for _ in 0..2 {
             let reply = app.client.chat_stream(&hello()).await.unwrap();
-            assert!(reply.status == 200 && reply.error().is_none(), "{what}");
-            assert_eq!(reply.text().matches("word").count(), 3, "{what}: what was heard first is told, and once");
+            assert!(reply.status == 200 && reply.error().is_none(), "{case}");
+            assert_eq!(reply.text().matches("word").count(), 3, "{case}: what was heard first is told, and once");
             let overhead_us: u64 = reply.header("x-tokligence-overhead-us").parse().unwrap();
-            assert!(overhead_us < 500_000, "{what}: {overhead_us} us, the upstream's silence is not ours");
+            assert!(overhead_us < 500_000, "{case}: {overhead_us} us, the upstream's silence is not ours");
             seen.push(reply.header("x-tokligence-provider").to_owned());
         }
         seen.sort();
         let after = (a.stats().requests - before.0, b.stats().requests - before.1);
         let expected = if is_slow { (vec!["a", "b"], (1, 1)) } else { (vec!["b", "b"], (1, 2)) };
-        assert_eq!((seen.iter().map(String::as_str).collect::<Vec<_>>(), after), expected, "{what}");
+        assert_eq!((seen.iter().map(String::as_str).collect::<Vec<_>>(), after), expected, "{case}");
         idle(&app.client).await;
     }
     // When no target is left, the client gets an HTTP error status that SDKs retry.
@@ -146,15 +146,15 @@ async fn failures_before_the_first_byte_fail_over_but_rejections_do_not() {
         garbage(),
     ]);
     for reply in elsewhere {
-        let what = format!("{:?}", reply.act);
+        let case = format!("{:?}", reply.act);
         a.set(reply.header("retry-after-ms", "0"));
         let before_a = a.stats().requests;
         let before_b = b.stats().requests;
         // Whichever target is next in turn, one of two requests hits the failure.
         for _ in 0..2 {
-            assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"), "{what}");
+            assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"), "{case}");
         }
-        assert_eq!((a.stats().requests - before_a, b.stats().requests - before_b), (1, 2), "{what}");
+        assert_eq!((a.stats().requests - before_a, b.stats().requests - before_b), (1, 2), "{case}");
         idle(&app.client).await;
     }
     for status in [400, 403, 404, 413, 422] {
@@ -304,9 +304,9 @@ async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
     while let Ok(stream) = TcpStream::connect_timeout(&address, Duration::from_millis(200)) {
         held.push(stream);
     }
-    let deaf = format!("http://{address}/v1");
+    let hanging_url = format!("http://{address}/v1");
     let app = app()
-        .pool("deaf", move |pool| pool.set("base_url", deaf))
+        .pool("deaf", move |pool| pool.set("base_url", hanging_url))
         .pool("m", |pool| pool.concurrent(2))
         .pool("brief", |pool| pool.concurrent(2).set("max_request_ms", 400))
         .set("upstream.connect_timeout_ms", 150)
@@ -314,14 +314,14 @@ async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
         .set("upstream.idle_timeout_ms", 200)
         .set("upstream.cancel_grace_ms", 10);
     let app = app.start().await.unwrap();
-    let told = |reply: &ChatReply| (reply.status, reply.error_code());
+    let status_and_code = |reply: &ChatReply| (reply.status, reply.error_code());
     let unreachable = app.client.chat(&chat_body("deaf", "x", 10)).await.unwrap();
-    assert_eq!(told(&unreachable), (502, "upstream_unreachable".to_owned()));
+    assert_eq!(status_and_code(&unreachable), (502, "upstream_unreachable".to_owned()));
     assert!(unreachable.elapsed() >= Duration::from_millis(150));
 
     app.upstream.set(Reply::hang());
     let silent = app.client.chat(&hello()).await.unwrap();
-    assert_eq!(told(&silent), (504, "upstream_timeout".to_owned()));
+    assert_eq!(status_and_code(&silent), (504, "upstream_timeout".to_owned()));
     assert!(silent.elapsed() >= Duration::from_millis(300));
 
     app.upstream.set(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(5) });
@@ -336,10 +336,10 @@ async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
     idle(&app.client).await;
 }
 
-/// Builds a target with its own concurrency limit of `most`, in addition to its pool's limit.
-fn narrow(name: &str, upstream: &Upstream, most: i64) -> Value {
+/// Builds a target with its own concurrency limit of `max_concurrent`, in addition to its pool's limit.
+fn narrow(name: &str, upstream: &Upstream, max_concurrent: i64) -> Value {
     let Value::Table(mut table) = target(name, upstream, 1) else { panic!("a target is a table") };
-    table.insert("max_concurrent".into(), most.into());
+    table.insert("max_concurrent".into(), max_concurrent.into());
     Value::Table(table)
 }
 
@@ -371,18 +371,18 @@ async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
     let targets = vec![Value::Table(limited), target("b", &b, 1)];
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("provider.local.m.targets", targets);
     let cluster = cluster.start().await.unwrap();
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     for _ in 0..20 {
-        let asked: Vec<_> = cluster.clients.iter().map(|client| begin(client, hello(), &[])).collect();
-        for reply in replies(asked).await {
+        let pending: Vec<_> = cluster.clients.iter().map(|client| begin(client, hello(), &[])).collect();
+        for reply in replies(pending).await {
             assert_eq!(reply.status, 200, "{:?}", reply.body);
         }
     }
-    let most = 10 + clock::elapsed_since(began).as_secs() + 1;
+    let max_admitted = 10 + clock::elapsed_since(started).as_secs() + 1;
     let limited = a.stats().requests;
     let free = b.stats().requests;
     assert_eq!(limited + free, 60);
-    assert!((5..=most).contains(&limited), "{limited} of at most {most}");
+    assert!((5..=max_admitted).contains(&limited), "{limited} of at most {max_admitted}");
 }
 
 /// Returns the ALPN protocols that the next client offers in its TLS handshake.
@@ -412,14 +412,14 @@ async fn an_upstream_behind_tls_may_choose_http_2() {
 
 #[tokio::test]
 async fn a_rejected_provider_key_is_an_operator_error_not_a_client_error() {
-    let said = Reply {
+    let unauthorized = Reply {
         act: ReplyAction::Status {
             status: 401,
             body: Some(r#"{"error":{"message":"Incorrect API key provided: sk-up-1"}}"#.into()),
         },
         ..Reply::default()
     };
-    let app = crate::rig::app().pool("m", |pool| pool).script(said).start().await.unwrap();
+    let app = crate::rig::app().pool("m", |pool| pool).script(unauthorized).start().await.unwrap();
     let got = app.client.chat(&hello()).await.unwrap();
     assert_eq!((got.status, got.error_code().as_str()), (502, "upstream_key_refused"));
     assert!(!got.json().to_string().contains("sk-up"), "{}", got.json());

@@ -20,10 +20,10 @@ async fn a_full_queue_rejects_immediately_and_each_priority_has_its_own_queue() 
         pending.push(begin_at(&app.client, 5, sized("m", &format!("{i}"), 100)));
     }
     waiting(&app.client, 2).await;
-    let refused = begin_at(&app.client, 5, sized("m", "third", 100)).await.unwrap();
-    assert_told_to_wait(&refused);
-    assert!(refused.elapsed() < Duration::from_secs(1), "{:?}", refused.elapsed());
-    assert_eq!(refused.queue_wait_ms(), 0.0);
+    let rejected = begin_at(&app.client, 5, sized("m", "third", 100)).await.unwrap();
+    assert_told_to_wait(&rejected);
+    assert!(rejected.elapsed() < Duration::from_secs(1), "{:?}", rejected.elapsed());
+    assert_eq!(rejected.queue_wait_ms(), 0.0);
     pending.push(begin_at(&app.client, 6, sized("m", "another priority", 100)));
     waiting(&app.client, 3).await;
     app.upstream.open();
@@ -34,10 +34,10 @@ async fn a_full_queue_rejects_immediately_and_each_priority_has_its_own_queue() 
 #[tokio::test]
 async fn a_queue_timeout_returns_retry_after() {
     let (app, held) = taken(app().set("scheduling.queue_timeout_ms", 300)).await;
-    let refused = app.client.chat(&sized("m", "queued", 100)).await.unwrap();
-    assert_told_to_wait(&refused);
-    assert!((300.0..3_000.0).contains(&refused.queue_wait_ms()), "{} ms", refused.queue_wait_ms());
-    assert!(refused.elapsed() >= Duration::from_millis(300));
+    let rejected = app.client.chat(&sized("m", "queued", 100)).await.unwrap();
+    assert_told_to_wait(&rejected);
+    assert!((300.0..3_000.0).contains(&rejected.queue_wait_ms()), "{} ms", rejected.queue_wait_ms());
+    assert!(rejected.elapsed() >= Duration::from_millis(300));
     waiting(&app.client, 0).await;
     app.upstream.open();
     assert_eq!(held.await.unwrap().status, 200);
@@ -48,12 +48,12 @@ async fn a_queue_timeout_returns_retry_after() {
 #[tokio::test]
 async fn a_request_bounds_its_own_wait() {
     let (app, held) = taken(app().set("scheduling.queue_timeout_ms_max", 30_000)).await;
-    for (millis, least, most) in [(150_u64, 150, 5_000), (0, 0, 2_000)] {
+    for (millis, min_ms, max_ms) in [(150_u64, 150, 5_000), (0, 0, 2_000)] {
         let headers = [("x-tokligence-timeout-ms", millis.to_string())];
-        let refused = begin(&app.client, sized("m", "queued", 100), &headers).await.unwrap();
-        assert_told_to_wait(&refused);
-        let took = refused.elapsed();
-        assert!((Duration::from_millis(least)..Duration::from_millis(most)).contains(&took), "{millis}: {took:?}");
+        let rejected = begin(&app.client, sized("m", "queued", 100), &headers).await.unwrap();
+        assert_told_to_wait(&rejected);
+        let took = rejected.elapsed();
+        assert!((Duration::from_millis(min_ms)..Duration::from_millis(max_ms)).contains(&took), "{millis}: {took:?}");
     }
     // No request waits longer than the configuration allows, whatever timeout it specifies.
     let patient = begin(&app.client, sized("m", "patient", 100), &[("x-tokligence-timeout-ms", u64::MAX.to_string())]);
@@ -82,10 +82,15 @@ async fn a_client_that_leaves_the_queue_frees_its_place_and_never_reaches_the_up
 #[tokio::test]
 async fn a_request_over_the_burst_is_served_but_over_the_minute_limit_is_rejected() {
     let app = app().pool("m", |pool| pool.set("max_tokens_per_min", 60_000).burst_tokens(1_000)).start().await.unwrap();
-    let refused = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (400, "request_exceeds_limit"), "{}", refused.json());
-    assert_eq!(refused.header("retry-after"), "");
-    let message = refused.json()["error"]["message"].to_string();
+    let rejected = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
+    assert_eq!(
+        (rejected.status, rejected.error_code().as_str()),
+        (400, "request_exceeds_limit"),
+        "{}",
+        rejected.json()
+    );
+    assert_eq!(rejected.header("retry-after"), "");
+    let message = rejected.json()["error"]["message"].to_string();
     assert!(message.contains("60,000 tokens per minute") && message.contains("`max_tokens_per_min`"), "{message}");
     // Output counts at its typical size, while input counts in full.
     let large = format!("large {}", "x".repeat(2_000));
@@ -103,19 +108,19 @@ async fn a_request_over_the_burst_is_served_but_over_the_minute_limit_is_rejecte
 async fn retry_after_equals_the_refill_time() {
     let pool = app().pool("m", |pool| pool.tokens_per_sec(100).burst_tokens(1_000)).script(Reply::default());
     let app = pool.start().await.unwrap();
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     assert_eq!(app.client.chat(&sized("m", "all of it", 1_000)).await.unwrap().status, 200);
     // The rejection counts once, whether or not the request reached the leader before its timeout.
-    for patience in ["0", "300"] {
-        let headers = [("x-tokligence-timeout-ms", patience)];
-        let refused = app.client.chat_with(&sized("m", "more", 500), &headers).await.unwrap();
-        assert_told_to_wait(&refused);
-        assert_eq!(refused.json()["error"]["type"], "tokens", "{}", refused.json());
+    for timeout in ["0", "300"] {
+        let headers = [("x-tokligence-timeout-ms", timeout)];
+        let rejected = app.client.chat_with(&sized("m", "more", 500), &headers).await.unwrap();
+        assert_told_to_wait(&rejected);
+        assert_eq!(rejected.json()["error"]["type"], "tokens", "{}", rejected.json());
         // The wait is for 500 tokens at 100 per second, minus what has been refilled since and the input tokens that
         // the first request did not use.
-        let millis: u128 = refused.header("retry-after-ms").parse().unwrap();
-        let least = 4_000_u128.saturating_sub(began.elapsed().as_millis()).max(1);
-        assert!((least..=5_000).contains(&millis), "after {patience} ms: {millis} ms, at least {least}");
+        let millis: u128 = rejected.header("retry-after-ms").parse().unwrap();
+        let min_ms = 4_000_u128.saturating_sub(started.elapsed().as_millis()).max(1);
+        assert!((min_ms..=5_000).contains(&millis), "after {timeout} ms: {millis} ms, at least {min_ms}");
     }
 }
 

@@ -40,8 +40,8 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
         json!([["tokens_per_day", 100, 900], ["tokens_per_month", 100, 150], ["budget_day_nano_usd", 0, 500_000_000]]);
     crate::rig::until(async || json!(used().await) == expected).await;
     // The monthly quota is now the tightest. It admits 200 more tokens once its usage is reduced by 50.
-    let refused = client.chat(&sized("m", "x", 200)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (429, "insufficient_quota"));
+    let rejected = client.chat(&sized("m", "x", 200)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
     done(&app, &["quota", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
     assert_eq!(client.chat(&sized("m", "x", 200)).await.unwrap().status, 200);
     let audit = app.client.admin(reqwest::Method::GET, "/audit", None).await.unwrap().1;
@@ -63,13 +63,13 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
     let body = sized("m", "x", 100);
     let all = (0..18).map(|number| clients[number % 3].chat(&body));
     let all = futures_util::future::join_all(all).await.into_iter().map(Result::unwrap);
-    let (served, refused): (Vec<_>, Vec<_>) = all.partition(|reply| reply.status == 200);
+    let (served, rejected): (Vec<_>, Vec<_>) = all.partition(|reply| reply.status == 200);
     assert_eq!((served.len(), cluster.upstream.calls().len()), (7, 7));
-    assert!(refused.iter().all(|reply| (reply.status, &*reply.error_code()) == (429, "insufficient_quota")));
+    assert!(rejected.iter().all(|reply| (reply.status, &*reply.error_code()) == (429, "insufficient_quota")));
     assert!(
-        refused[0].json()["error"]["message"].to_string().contains("total quota of 7 requests"),
+        rejected[0].json()["error"]["message"].to_string().contains("total quota of 7 requests"),
         "{}",
-        refused[0].json()
+        rejected[0].json()
     );
 
     let set = ["quota", "set", "key:prepaid", "--requests-total", "8"];
@@ -90,15 +90,15 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
 async fn a_keys_input_and_output_tokens_are_limited_separately() {
     let app =
         app().pool("m", |pool| pool).script(Reply::tokens(50).prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
-    let of = async |limit: &str| client_with(&app, json!({ "name": limit, limit: 60 })).await;
-    let prompts = of("input_tpm").await;
-    let answers = of("output_tpm").await;
+    let limited_client = async |limit: &str| client_with(&app, json!({ "name": limit, limit: 60 })).await;
+    let input_limited = limited_client("input_tpm").await;
+    let output_limited = limited_client("output_tpm").await;
     let statuses = async |client: &support::GatewayClient| {
         let body = json!({ "model": "m", "max_tokens": 50, "messages": [{ "role": "user", "content": "x" }] });
         [client.chat(&body).await.unwrap().status, client.chat(&body).await.unwrap().status]
     };
     // Each key sends two requests with a short prompt and 50 output tokens.
-    assert_eq!((statuses(&prompts).await, statuses(&answers).await), ([200, 200], [200, 429]));
+    assert_eq!((statuses(&input_limited).await, statuses(&output_limited).await), ([200, 200], [200, 429]));
 }
 
 #[tokio::test]
@@ -125,11 +125,14 @@ async fn a_signed_webhook_is_sent_once_per_level_and_retried_until_delivered() {
         assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
     }
     let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(5)).await.unwrap();
-    let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
-    let percents: Vec<_> = told.iter().map(|alert| alert["percent"].as_u64().unwrap()).collect();
+    let alerts: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
+    let percents: Vec<_> = alerts.iter().map(|alert| alert["percent"].as_u64().unwrap()).collect();
     // The webhook rejected the first alert twice.
     assert_eq!(percents, [80, 80, 80, 90, 100]);
-    assert_eq!((&told[0]["id"], &told[0]["name"], &told[0]["limit"]), (&told[2]["id"], &json!("daily"), &json!(1_000)));
+    assert_eq!(
+        (&alerts[0]["id"], &alerts[0]["name"], &alerts[0]["limit"]),
+        (&alerts[2]["id"], &json!("daily"), &json!(1_000))
+    );
     for call in &calls {
         let header = &call.headers["x-tokligence-signature"];
         let (time, code) = header.split_once(",v1=").unwrap();
@@ -156,8 +159,8 @@ async fn a_rejecting_quota_is_reported_as_exhausted_despite_a_small_remainder() 
         assert_eq!(client.chat(&sized("m", "x", 700)).await.unwrap().status, 429);
     }
     let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(1)).await.unwrap();
-    let told: Value = serde_json::from_slice(&calls[0].body).unwrap();
-    assert_eq!((&told["percent"], &told["used"], &told["limit"]), (&json!(100), &json!(700), &json!(1_000)));
+    let alert: Value = serde_json::from_slice(&calls[0].body).unwrap();
+    assert_eq!((&alert["percent"], &alert["used"], &alert["limit"]), (&json!(100), &json!(700), &json!(1_000)));
     // Check that no second alert follows.
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     assert_eq!(hook.calls().len(), 1);
@@ -188,8 +191,8 @@ async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
         app.restart().await.unwrap();
     }
     assert_eq!(app.client.with_key(&key).chat(&sized("m", "x", 100)).await.unwrap().status, 200);
-    let refused = app.client.with_key(&key).chat(&sized("m", "x", 20)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (429, "insufficient_quota"));
+    let rejected = app.client.with_key(&key).chat(&sized("m", "x", 20)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
     let listed = done(&app, &["price", "list"]).await;
     assert_eq!((&listed[0]["model"], &listed[0]["source"]), (&json!("m"), &json!("database")));
 }
@@ -222,12 +225,12 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     // Let the extra budget expire, to check that the limit does not change.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!(limit().await, 7_000_000_000_u64);
-    let refused = crate::command::said(
+    let rejected = crate::command::said(
         &crate::command::gateway(
             &app.gateway,
             &["quota", "extra", "key:app", "--extra-usd", "5", "--until", "someday"],
         )
         .await,
     );
-    assert!(refused.contains("must be a day or a time, e.g. monday"), "{refused}");
+    assert!(rejected.contains("must be a day or a time, e.g. monday"), "{rejected}");
 }

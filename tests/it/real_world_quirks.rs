@@ -23,14 +23,14 @@ async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() 
         .pool("behind", move |pool| pool.set("base_url", behind).set("fallback", vec![Value::from("m")]));
     let app = app.set("circuit.failures", 0).start().await.unwrap();
     for model in ["m", "m", "behind"] {
-        let mut asked = hello();
-        asked["model"] = model.into();
-        assert_eq!(provider(&app.client.chat(&asked).await.unwrap()), to(200, "b"), "{model}");
+        let mut body = hello();
+        body["model"] = model.into();
+        assert_eq!(provider(&app.client.chat(&body).await.unwrap()), to(200, "b"), "{model}");
     }
-    let asked = json!({"model": "alone", "max_tokens": 500, "messages": [{"role": "user", "content": "hello"}]});
-    let told = app.client.send(app.client.request(Method::POST, "/v1/messages").json(&asked)).await.unwrap();
-    assert_eq!(told.status, 502);
-    assert_eq!(told.json()["error"]["message"], "the engine has melted");
+    let body = json!({"model": "alone", "max_tokens": 500, "messages": [{"role": "user", "content": "hello"}]});
+    let reply = app.client.send(app.client.request(Method::POST, "/v1/messages").json(&body)).await.unwrap();
+    assert_eq!(reply.status, 502);
+    assert_eq!(reply.json()["error"]["message"], "the engine has melted");
     idle(&app.client).await;
     let rows = usage_rows(&app.client, 6).await;
     let charged: Vec<u64> = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).collect();
@@ -40,8 +40,9 @@ async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() 
 
 #[tokio::test]
 async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_immediately() {
-    let words = r#"{"error": {"message": "You exceeded your current quota.", "type": "insufficient_quota", "code": "insufficient_quota"}}"#;
-    let spent = || Reply { act: ReplyAction::Status { status: 429, body: Some(words.to_owned()) }, ..Reply::default() };
+    let error_body = r#"{"error": {"message": "You exceeded your current quota.", "type": "insufficient_quota", "code": "insufficient_quota"}}"#;
+    let spent =
+        || Reply { act: ReplyAction::Status { status: 429, body: Some(error_body.to_owned()) }, ..Reply::default() };
     let (a, b) = a_and_b(spent(), Reply::tokens(1)).await;
     let targets = vec![target("a", &a, 1), target("b", &b, 1)];
     let alone = Upstream::start().await;
@@ -54,10 +55,10 @@ async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_imme
         assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"));
     }
     assert_eq!(a.stats().requests, 1);
-    let mut asked = hello();
-    asked["model"] = "alone".into();
+    let mut body = hello();
+    body["model"] = "alone".into();
     for _ in 0..3 {
-        let reply = app.client.chat(&asked).await.unwrap();
+        let reply = app.client.chat(&body).await.unwrap();
         assert_eq!((reply.status, reply.error_code().as_str()), (429, "insufficient_quota"), "{}", reply.json());
         assert_eq!(reply.header("x-should-retry"), "false");
     }
@@ -83,9 +84,9 @@ async fn a_provider_sees_no_user_identity_and_a_relay_sees_what_it_needs() {
         ("traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"),
     ];
     for (model, upstream, more) in [("m", &a, 0), ("relay", &b, 2)] {
-        let mut asked = hello();
-        asked["model"] = model.into();
-        assert_eq!(app.client.chat_with(&asked, &sent).await.unwrap().status, 200);
+        let mut body = hello();
+        body["model"] = model.into();
+        assert_eq!(app.client.chat_with(&body, &sent).await.unwrap().status, 200);
         let calls = upstream.calls();
         let got: Vec<&str> =
             sent.iter().map(|(name, _)| *name).filter(|name| calls[0].header(name).is_some()).collect();
@@ -100,9 +101,9 @@ async fn browser_requests_are_allowed_and_agents_learn_when_websockets_are_unsup
     let client = reqwest::Client::new();
     let page = "https://chat.example.org";
     let chat = app.client.url("/v1/chat/completions");
-    let asked = client.request(Method::OPTIONS, &chat).header("origin", page);
-    let asked = asked.header("access-control-request-method", "POST");
-    let may = asked.header("access-control-request-headers", "authorization,x-stainless-os").send().await.unwrap();
+    let preflight = client.request(Method::OPTIONS, &chat).header("origin", page);
+    let preflight = preflight.header("access-control-request-method", "POST");
+    let may = preflight.header("access-control-request-headers", "authorization,x-stainless-os").send().await.unwrap();
     assert!(may.status().is_success());
     assert_eq!(may.headers()["access-control-allow-origin"], "*");
     assert_eq!(may.headers()["access-control-allow-headers"], "authorization,x-stainless-os");
@@ -121,12 +122,12 @@ async fn browser_requests_are_allowed_and_agents_learn_when_websockets_are_unsup
 #[tokio::test]
 async fn an_interrupted_array_stream_is_valid_json_ending_with_the_error() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let asked = json!({"contents": [{"parts": [{"text": "hello"}]}], "generationConfig": {"maxOutputTokens": 9}});
+    let body = json!({"contents": [{"parts": [{"text": "hello"}]}], "generationConfig": {"maxOutputTokens": 9}});
     for act in [ReplyAction::ErrorAfter { chunks: 2 }, ReplyAction::CutAfter { chunks: 2, reset: false }] {
         app.upstream.set(Reply { act: act.clone(), ..Reply::tokens(5) });
         let path = "/v1beta/models/m:streamGenerateContent";
-        let said = app.client.send(app.client.request(Method::POST, path).json(&asked)).await.unwrap();
-        let elements: Vec<serde_json::Value> = serde_json::from_slice(&said.body).unwrap();
+        let reply = app.client.send(app.client.request(Method::POST, path).json(&body)).await.unwrap();
+        let elements: Vec<serde_json::Value> = serde_json::from_slice(&reply.body).unwrap();
         assert!(
             elements.len() > 1 && elements.last().unwrap()["error"]["message"].is_string(),
             "{act:?}: {elements:?}"

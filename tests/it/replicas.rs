@@ -34,15 +34,15 @@ async fn start(replicas: toml::Value) -> TestApp {
     app.set("scheduling.queue_timeout_ms", 20_000).start().await.unwrap()
 }
 
-/// Waits until a node's view of the replicas of `m` satisfies `is_so`, and returns that view.
-async fn shown(client: &GatewayClient, is_so: impl Fn(&Value) -> bool) -> Value {
+/// Waits until a node's view of the replicas of `m` satisfies `condition`, and returns that view.
+async fn shown(client: &GatewayClient, condition: impl Fn(&Value) -> bool) -> Value {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
         let (_, model) = client.admin(Method::GET, "/replicas/m", None).await.unwrap();
-        if is_so(&model) {
+        if condition(&model) {
             return model;
         }
-        assert!(tokio::time::Instant::now() < deadline, "it never came to be so: {model}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for the replicas: {model}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
@@ -224,10 +224,10 @@ async fn keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, String>
     let frame = [&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], &message[..]].concat();
     let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().unwrap();
     let request = client.post(app.client.url(&format!("/externalscaler.ExternalScaler/{call}")));
-    let mut answer = request.header("content-type", "application/grpc").body(frame).send().await.unwrap();
-    match answer.headers().get("grpc-status") {
+    let mut response = request.header("content-type", "application/grpc").body(frame).send().await.unwrap();
+    match response.headers().get("grpc-status") {
         Some(code) => Err(code.to_str().unwrap().to_owned()),
-        None => Ok(answer.chunk().await.unwrap().unwrap()[5..].to_vec()),
+        None => Ok(response.chunk().await.unwrap().unwrap()[5..].to_vec()),
     }
 }
 
@@ -268,11 +268,11 @@ async fn a_request_triggers_scale_from_zero_and_waits_with_pings() {
 
     engine.shared.is_well.store(false, Ordering::SeqCst);
     std::fs::write(&file, &engine.address).unwrap();
-    let mut answer = tokio::time::timeout(PATIENCE, head).await.unwrap().unwrap().unwrap();
-    assert!(answer.chunk().await.unwrap().unwrap().starts_with(b":") && engine.asked().is_empty());
+    let mut response = tokio::time::timeout(PATIENCE, head).await.unwrap().unwrap().unwrap();
+    assert!(response.chunk().await.unwrap().unwrap().starts_with(b":") && engine.asked().is_empty());
     engine.open();
     engine.shared.is_well.store(true, Ordering::SeqCst);
-    assert!(answer.text().await.unwrap().contains("word"));
+    assert!(response.text().await.unwrap().contains("word"));
     shown(&app.client, |model| model["wanted"] == 0).await;
 }
 
@@ -303,8 +303,8 @@ async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     let book = |percent| {
         ["replica", "book", "m", "--team", "evals", "--percent", percent, "--from", "tuesday 22:00", "--until", "06:00"]
     };
-    let refused = said(&gateway(&app.gateway, &book("60")).await);
-    assert!(refused.contains("Only 50% of model \"m\" is still unreserved"), "{refused}");
+    let rejected = said(&gateway(&app.gateway, &book("60")).await);
+    assert!(rejected.contains("Only 50% of model \"m\" is still unreserved"), "{rejected}");
     let booked = done(&app.gateway, &book("50")).await["guarantees"][1].clone();
     assert!(
         booked["from"].as_str().unwrap().contains("T22:00") && booked["until"].as_str().unwrap().contains("T06:00"),
@@ -361,8 +361,11 @@ async fn the_api_adds_a_model_with_replicas_but_cannot_make_a_node_run_a_command
         json!({"find": "command", "command": format!("touch '{}'", file.display())}),
         json!({"find": "kubernetes", "service": "a/b", "kubernetes_url": format!("http://{}", engine.address), "kubernetes_dir": dir.path()}),
     ] {
-        let (status, refusal) = add(replicas).await;
-        assert!(status == 400 && refusal.to_string().contains("only in the configuration file"), "{status} {refusal}");
+        let (status, rejection) = add(replicas).await;
+        assert!(
+            status == 400 && rejection.to_string().contains("only in the configuration file"),
+            "{status} {rejection}"
+        );
     }
     assert_eq!(add(json!({"find": "list"})).await.0, 400);
     assert_eq!(add(json!({"find": "list", "addresses": [engine.address]})).await.0, 200);

@@ -20,11 +20,11 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
         }
     }
     usage_rows(&app.client, 6).await;
-    let export = async |words: &[&str]| gateway(&app.gateway, &[&["usage", "export"], words].concat()).await;
-    let read = async |words: &[&str]| -> Vec<Value> {
-        let ran = export(&[words, &["--output", "json"]].concat()).await;
-        assert!(ran.status.success(), "{words:?}: {}", said(&ran));
-        serde_json::from_slice::<Value>(&ran.stdout).unwrap()["sums"].as_array().unwrap().clone()
+    let export = async |args: &[&str]| gateway(&app.gateway, &[&["usage", "export"], args].concat()).await;
+    let read = async |args: &[&str]| -> Vec<Value> {
+        let output = export(&[args, &["--output", "json"]].concat()).await;
+        assert!(output.status.success(), "{args:?}: {}", said(&output));
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()["sums"].as_array().unwrap().clone()
     };
     let today: String = store::format::rfc3339(base::clock::wall_us()).chars().take(10).collect();
     let month = &today[..7];
@@ -43,9 +43,9 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
     assert_eq!((core.len(), &core[0]["of"], &core[0]["calls"]), (2, &json!("a"), &json!(2)), "{core:?}");
 
     let teams = read(&["--by", "team"]).await;
-    let most = teams.iter().map(|team| team["cost_nano_usd"].as_u64()).max().unwrap();
+    let max_cost = teams.iter().map(|team| team["cost_nano_usd"].as_u64()).max().unwrap();
     let first = read(&["--by", "team", "--top", "1"]).await;
-    assert!(teams.len() == 2 && first.len() == 1 && first[0]["cost_nano_usd"].as_u64() == most, "{first:?}");
+    assert!(teams.len() == 2 && first.len() == 1 && first[0]["cost_nano_usd"].as_u64() == max_cost, "{first:?}");
 
     let centres = read(&["--by", "tag"]).await;
     assert!(centres.len() == 2 && centres[0]["of"].as_str().unwrap().starts_with("centre "), "{centres:?}");
@@ -63,14 +63,14 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
         "{focus}"
     );
 
-    for (words, problem) in [
+    for (args, problem) in [
         (&["--team", "core"][..], "works only for a report of grouped totals"),
         (&["--by", "session,team"], "A report grouped by `session` cannot have"),
         (&["--by", "month", "--month", "2026"], "must be a month, e.g. 2026-12"),
         (&["--by", "month", "--team", "nobody"], "team"),
     ] {
-        let refused = export(words).await;
-        assert!(!refused.status.success() && said(&refused).contains(problem), "{words:?}: {}", said(&refused));
+        let rejected = export(args).await;
+        assert!(!rejected.status.success() && said(&rejected).contains(problem), "{args:?}: {}", said(&rejected));
     }
 }
 
@@ -86,8 +86,8 @@ async fn a_key_holder_sees_only_its_own_remaining_quota() {
     assert_eq!(unused["limits"][0]["limit"], 5_000_000_000_u64, "{unused}");
     assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
     usage_rows(&app.client, 1).await;
-    let answer = client.request(Method::GET, "/me").send().await.unwrap();
-    let me: Value = answer.json().await.unwrap();
+    let response = client.request(Method::GET, "/me").send().await.unwrap();
+    let me: Value = response.json().await.unwrap();
     assert_eq!((&me["key"]["name"], &me["team"]), (&json!("app"), &json!("core")), "{me}");
     let models = json!([{ "name": "m", "input_usd_per_million": "3", "output_usd_per_million": "15" }]);
     assert_eq!(me["models"], models, "only those that it may ask: {me}");
@@ -97,8 +97,8 @@ async fn a_key_holder_sees_only_its_own_remaining_quota() {
         quota("budget_nano_usd")["used"].as_u64() > Some(0) && quota("tokens_per_day")["whose"]["of"] == "team",
         "{me}"
     );
-    let nobody = client.with_key("tok_nobody").request(Method::GET, "/me").send().await.unwrap();
-    assert_eq!(nobody.status(), 401);
+    let unknown_key = client.with_key("tok_nobody").request(Method::GET, "/me").send().await.unwrap();
+    assert_eq!(unknown_key.status(), 401);
 
     let mut command = crate::command::command(&["me"]);
     command.env("TOKLIGENCE_ENDPOINT", app.gateway.base_url()).env("TOKLIGENCE_API_KEY", client.key());

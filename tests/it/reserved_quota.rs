@@ -18,12 +18,12 @@ async fn cents(reply: Reply, key: Value) -> (TestApp, GatewayClient) {
 
 #[tokio::test]
 async fn twenty_concurrent_uncapped_chats_are_served_though_each_may_cost_a_third_of_the_budget() {
-    for (limit, most) in [("budget_day_nano_usd", 1_000_000_000_u64), ("tokens_per_day", 100_000)] {
+    for (limit, amount) in [("budget_day_nano_usd", 1_000_000_000_u64), ("tokens_per_day", 100_000)] {
         let reply = Reply::tokens(60).head_delay(Duration::from_millis(300));
-        let (app, client) = cents(reply, json!({ "name": "chats", limit: most })).await;
+        let (app, client) = cents(reply, json!({ "name": "chats", limit: amount })).await;
         let uncapped = json!({ "model": "m", "messages": [{ "role": "user", "content": "x" }] });
-        let asked = (0..20).map(|_| begin(&client, uncapped.clone(), &[])).collect();
-        for reply in replies(asked).await {
+        let pending = (0..20).map(|_| begin(&client, uncapped.clone(), &[])).collect();
+        for reply in replies(pending).await {
             assert_eq!(reply.status, 200, "{limit}: {}", reply.json());
         }
         // Any output cap that the gateway sets is far above the typical response length.
@@ -60,12 +60,13 @@ async fn a_request_that_times_out_waiting_for_reserved_quota_gets_a_short_retry_
     let (app, client) = cents(Reply::tokens(10).held(), json!({ "name": "team", "tokens_per_day": 3_000 })).await;
     let first = begin(&client, sized("m", "x", 2_900), &[]);
     until(async || app.upstream.calls().len() == 1).await;
-    let refused = begin(&client, sized("m", "x", 400), &[("x-tokligence-timeout-ms", "300".to_owned())]).await.unwrap();
-    assert_told_to_wait(&refused);
+    let rejected =
+        begin(&client, sized("m", "x", 400), &[("x-tokligence-timeout-ms", "300".to_owned())]).await.unwrap();
+    assert_told_to_wait(&rejected);
     assert!(
-        refused.json()["error"]["message"].to_string().contains("reserved for requests in progress"),
+        rejected.json()["error"]["message"].to_string().contains("reserved for requests in progress"),
         "{}",
-        refused.json()
+        rejected.json()
     );
     let waits = begin(&client, sized("m", "x", 400), &[]);
     // No metric shows requests that wait for reserved quota. A request that arrives later has the same result.

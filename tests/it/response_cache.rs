@@ -55,11 +55,11 @@ async fn a_teams_repeated_request_gets_the_cached_response_at_a_reduced_price() 
     }
     assert_eq!(embed(&narrow).await.error_code(), "insufficient_quota");
 
-    let hear = async |ms: u32| {
-        let asked = form(&ann, "/v1/audio/transcriptions", ("file", &wav(ms, ms as usize)), &[("model", "whisper")]);
-        outcome(&ann.send(asked).await.unwrap())
+    let transcribe = async |ms: u32| {
+        let upload = form(&ann, "/v1/audio/transcriptions", ("file", &wav(ms, ms as usize)), &[("model", "whisper")]);
+        outcome(&ann.send(upload).await.unwrap())
     };
-    assert_eq!([hear(500).await, hear(500).await, hear(600).await], ["miss", "hit", "miss"]);
+    assert_eq!([transcribe(500).await, transcribe(500).await, transcribe(600).await], ["miss", "hit", "miss"]);
     let drawn = post(&ann, "/v1/images/generations", &json!({"model": "painter", "prompt": "cat"})).await;
     assert_eq!(outcome(&drawn), "bypass");
 

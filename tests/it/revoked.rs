@@ -52,11 +52,11 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_with_every_store_down() {
     let (status, body) = clients[1].admin(Method::DELETE, "/keys/gone", None).await.unwrap();
     assert_eq!(status, 200, "{body}");
     let load = Lateness::watch();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     let served = clients.iter().map(|client| async move {
         let mut last = Duration::ZERO;
         loop {
-            let sent = clock::elapsed_since(began_us);
+            let sent = clock::elapsed_since(started_us);
             if ask(client).await.status == 401 {
                 return last;
             }
@@ -83,13 +83,13 @@ async fn a_partitioned_node_rejects_a_revoked_key_after_its_lease_even_without_l
     let client = cluster.clients[cut].with_key(&key);
     assert_eq!(ask(&client).await.status, 200);
     let load = Lateness::watch();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     cluster.isolate(cut + 1, true);
     let (status, body) = cluster.clients[(cut + 1) % 3].admin(Method::DELETE, "/keys/gone", None).await.unwrap();
     assert_eq!(status, 200, "{body}");
     let mut last = Duration::ZERO;
-    let refused = loop {
-        let sent = clock::elapsed_since(began_us);
+    let rejected = loop {
+        let sent = clock::elapsed_since(started_us);
         let reply = ask(&client).await;
         if reply.status != 200 {
             break reply;
@@ -98,7 +98,7 @@ async fn a_partitioned_node_rejects_a_revoked_key_after_its_lease_even_without_l
     };
     report(&format!("the cut-off node served the revoked key for {last:?}, its lease is {LEASE:?}"));
     assert!(last < LEASE + load.worst(), "{last:?}, timers {:?} late", load.worst());
-    assert_eq!((refused.status, refused.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
+    assert_eq!((rejected.status, rejected.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
     assert_eq!(ask(&cluster.clients[cut]).await.status, 503, "who can tell which keys are good");
     // The other nodes keep serving. They also reject a request if the leader's decision takes longer than the 300 ms,
     // which can happen on a busy machine.

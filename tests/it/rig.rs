@@ -13,6 +13,7 @@ use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder, Upstream};
 use tokio::task::JoinHandle;
 
 pub(crate) const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
+/// The time that a test waits for something before it fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The tokens that a request with one user message costs in addition to its text, with the `bytes` tokenizer.
@@ -23,7 +24,7 @@ pub(crate) fn app() -> TestAppBuilder {
     TestApp::builder(GATEWAYD)
 }
 
-/// Returns the number of input tokens of a request built by [`sized`].
+/// Returns the number of input tokens of a request built by [`sized_body`].
 pub(crate) fn prompt_tokens(text: &str) -> u64 {
     (text.len() + FRAME_TOKENS) as u64
 }
@@ -62,8 +63,8 @@ pub(crate) async fn replies(pending: Vec<Pending>) -> Vec<ChatReply> {
 
 /// Waits until exactly `count` requests are queued.
 pub(crate) async fn waiting(client: &GatewayClient, count: usize) {
-    let is_so = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == count as f64;
-    client.metrics_until(PATIENCE, is_so).await.unwrap();
+    let condition = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == count as f64;
+    client.metrics_until(PATIENCE, condition).await.unwrap();
 }
 
 /// Returns the usage of a pool's limit, as an absolute value and as a fraction of the limit.
@@ -75,12 +76,12 @@ pub(crate) fn usage(metrics: &support::Metrics, dimension: &str, model: &str) ->
 
 /// Waits until no pool has capacity in use and no request is queued.
 pub(crate) async fn idle(client: &GatewayClient) {
-    let is_so = |metrics: &support::Metrics| {
+    let condition = |metrics: &support::Metrics| {
         let taken = metrics.sum("tokligence_capacity_usage", &[]);
         let waiting = metrics.sum("tokligence_scheduling_queue_depth", &[]);
         taken == 0.0 && waiting == 0.0 && metrics.sum("tokligence_requests_in_flight", &[]) == 0.0
     };
-    client.metrics_until(PATIENCE, is_so).await.unwrap();
+    client.metrics_until(PATIENCE, condition).await.unwrap();
 }
 
 /// Returns the text of every request that reached the upstream, in order of arrival.
@@ -95,14 +96,14 @@ pub(crate) async fn client_with(app: &TestApp, fields: Value) -> GatewayClient {
     app.client.with_key(&key)
 }
 
-/// Waits until `is_so` returns true.
-pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
+/// Waits until `condition` returns true.
+pub(crate) async fn until(condition: impl AsyncFn() -> bool) {
     let wait = async {
-        while !is_so().await {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("it never came to be so"));
+    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("timed out waiting for a condition"));
 }
 
 /// Waits until there are at least `count` usage records, and returns all of them.
@@ -116,7 +117,7 @@ pub(crate) async fn usage_rows(client: &GatewayClient, count: usize) -> Vec<Valu
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("there never were {count} usage rows"))
+    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("timed out waiting for {count} usage records"))
 }
 
 pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
@@ -142,7 +143,7 @@ pub(crate) async fn row_of(client: &GatewayClient, request_id: &str) -> Value {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("{request_id} never had a usage row"))
+    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("no usage record for {request_id}"))
 }
 
 /// Asserts that a response is an OpenAI rate limit error with the right code and with `Retry-After` headers.
@@ -168,9 +169,9 @@ impl Lateness {
         let watch = tokio::spawn(async move {
             const STEP: Duration = Duration::from_millis(5);
             loop {
-                let began_us = clock::boot_us();
+                let started_us = clock::boot_us();
                 tokio::time::sleep(STEP).await;
-                let late = clock::elapsed_since(began_us).saturating_sub(STEP);
+                let late = clock::elapsed_since(started_us).saturating_sub(STEP);
                 seen.fetch_max(u64::try_from(late.as_micros()).unwrap(), Ordering::Relaxed);
             }
         });

@@ -17,17 +17,17 @@ struct ClientResults {
 
 /// Sends requests one after another until the test is over. Streams reuse their connections, and other requests each
 /// open a new connection.
-async fn call(client: GatewayClient, streams: bool, seen: Arc<ClientResults>) {
-    while !seen.over.load(Ordering::Relaxed) {
-        let began_us = clock::boot_us();
+async fn call(client: GatewayClient, streams: bool, results: Arc<ClientResults>) {
+    while !results.over.load(Ordering::Relaxed) {
+        let started_us = clock::boot_us();
         match one(&client, streams).await {
-            Ok(()) => seen.served.fetch_add(1, Ordering::Relaxed),
-            Err(why) => {
-                seen.failed.lock().unwrap().push(format!("{why:#}"));
+            Ok(()) => results.served.fetch_add(1, Ordering::Relaxed),
+            Err(error) => {
+                results.failed.lock().unwrap().push(format!("{error:#}"));
                 0
             }
         };
-        seen.longest_us.fetch_max(clock::boot_us() - began_us, Ordering::Relaxed);
+        results.longest_us.fetch_max(clock::boot_us() - started_us, Ordering::Relaxed);
     }
 }
 
@@ -72,7 +72,7 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
         tokio::spawn(call(client, at % 2 == 0, seen.clone()))
     });
     let callers: Vec<_> = callers.collect();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     let first = cluster.leader().await.unwrap();
     // The leader restarts first. Its successor can be either of the other nodes, and restarts later.
     for node in [first, first % 3 + 1, (first + 1) % 3 + 1] {
@@ -88,7 +88,7 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let longest_us = seen.longest_us.load(Ordering::Relaxed);
     report(&format!(
         "{served} requests in {:.1} s while all nodes restarted, the longest took {} ms",
-        clock::elapsed_since(began_us).as_secs_f64(),
+        clock::elapsed_since(started_us).as_secs_f64(),
         longest_us / 1_000
     ));
     let failed = seen.failed.lock().unwrap();

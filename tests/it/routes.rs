@@ -37,12 +37,12 @@ async fn aliases_are_reloaded_when_the_file_changes_and_a_broken_file_changes_no
     tokio::time::timeout(PATIENCE, comes).await.expect("the alias comes");
 
     std::fs::write(&file, format!("{before}\n[aliases]\nother = \"\"\n")).unwrap();
-    let told = async {
+    let logged = async {
         while !app.gateway.log().contains("keeping the previous models and aliases") {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, told).await.expect("the problem is told");
+    tokio::time::timeout(PATIENCE, logged).await.expect("the problem is told");
     assert_eq!(status(&app, "best").await, 200);
 
     std::fs::write(&file, &before).unwrap();

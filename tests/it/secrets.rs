@@ -65,13 +65,13 @@ async fn every_way_of_showing_a_key(app: &TestApp) -> String {
             bare.get(client.url(&format!("/v1/{path}?key={key}"))).send().await.unwrap();
         }
     }
-    let made = client.create_key(&json!({ "name": "short-lived" })).await.unwrap();
+    let created_key = client.create_key(&json!({ "name": "short-lived" })).await.unwrap();
     let (status, _) = client.admin(Method::DELETE, "/keys/short-lived", None).await.unwrap();
     assert_eq!(status, 200);
-    assert_eq!(client.with_key(&made).chat(&sized("m", "hello", 40)).await.unwrap().status, 401);
-    let wrong = client.with_key(WRONG_ADMIN_KEY).request(Method::GET, "/api/v1/admin/keys");
-    assert_eq!(client.send(wrong).await.unwrap().status, 401);
-    made
+    assert_eq!(client.with_key(&created_key).chat(&sized("m", "hello", 40)).await.unwrap().status, 401);
+    let wrong_admin = client.with_key(WRONG_ADMIN_KEY).request(Method::GET, "/api/v1/admin/keys");
+    assert_eq!(client.send(wrong_admin).await.unwrap().status, 401);
+    created_key
 }
 
 /// Returns the path and contents of every file under `dir`.
@@ -103,22 +103,22 @@ async fn no_key_is_in_a_response_a_metric_a_backup_a_file_or_a_crash_dump() {
     let app = TestApp::builder(dumping(dir.path(), crate::rig::GATEWAYD)).pool("m", |pool| pool);
     let mut app = app.script(Reply::tokens(1)).start().await.unwrap();
     let client = app.client.clone();
-    let made = client.create_key(&json!({ "name": "app" })).await.unwrap();
-    assert_eq!(client.with_key(&made).chat(&sized("m", "hello", 40)).await.unwrap().status, 200);
-    let mut said = Vec::new();
-    for key in [made.as_str(), WRONG_KEY] {
+    let created_key = client.create_key(&json!({ "name": "app" })).await.unwrap();
+    assert_eq!(client.with_key(&created_key).chat(&sized("m", "hello", 40)).await.unwrap().status, 200);
+    let mut outputs = Vec::new();
+    for key in [created_key.as_str(), WRONG_KEY] {
         let client = client.with_key(key);
-        said.push(("answer".to_owned(), client.chat(&sized("none", "hello", 40)).await.unwrap().body.to_vec()));
+        outputs.push(("answer".to_owned(), client.chat(&sized("none", "hello", 40)).await.unwrap().body.to_vec()));
         for path in [&format!("/v1/models?key={key}"), &format!("/v1/{key}"), "/health", "/metrics"] {
-            let answer = client.send(client.request(Method::GET, path)).await.unwrap();
-            said.push((path.replace(key, ""), answer.body.to_vec()));
+            let response = client.send(client.request(Method::GET, path)).await.unwrap();
+            outputs.push((path.replace(key, ""), response.body.to_vec()));
         }
     }
     let root = client.with_key(client.admin_key());
     for path in ["keys", "keys/app", "audit", "usage", "cluster", "cluster/backup"] {
-        let answer = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
-        assert_eq!(answer.status, 200, "{path}");
-        said.push((path.to_owned(), answer.body.to_vec()));
+        let response = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
+        assert_eq!(response.status, 200, "{path}");
+        outputs.push((path.to_owned(), response.body.to_vec()));
     }
     idle(&client).await;
     // The gateway leaves no crash dump, although another program that aborts the same way leaves one here.
@@ -133,11 +133,11 @@ async fn no_key_is_in_a_response_a_metric_a_backup_a_file_or_a_crash_dump() {
     abort(other.id());
     crate::rig::report(&format!("another program's crash leaves a dump here: {}", other.wait().unwrap().core_dumped()));
 
-    said.extend(files(app.gateway.data_dir()));
-    assert!(said.iter().any(|(name, _)| name.ends_with("identity.db")));
-    for secret in [&made, client.key(), client.admin_key(), WRONG_KEY] {
+    outputs.extend(files(app.gateway.data_dir()));
+    assert!(outputs.iter().any(|(name, _)| name.ends_with("identity.db")));
+    for secret in [&created_key, client.key(), client.admin_key(), WRONG_KEY] {
         let tail = &secret.as_bytes()[12..];
-        let holds = said.iter().find(|(_, bytes)| bytes.windows(tail.len()).any(|window| window == tail));
+        let holds = outputs.iter().find(|(_, bytes)| bytes.windows(tail.len()).any(|window| window == tail));
         assert_eq!(holds.map(|(name, _)| name), None, "{}..", &secret[..12]);
     }
 }

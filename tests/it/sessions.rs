@@ -67,8 +67,8 @@ async fn a_request_waits_for_running_ones_then_gets_a_retry_hint_then_the_remain
     crate::rig::until(async || app.upstream.calls().len() == 1).await;
     let mut headers = named("run");
     headers.push(("x-tokligence-timeout-ms", "300".to_owned()));
-    let refused = begin(&client, sized("m", "x", 400), &headers).await.unwrap();
-    crate::rig::assert_told_to_wait(&refused);
+    let rejected = begin(&client, sized("m", "x", 400), &headers).await.unwrap();
+    crate::rig::assert_told_to_wait(&rejected);
     let second = begin(&client, sized("m", "x", 400), &named("run"));
     app.upstream.open();
     assert_eq!(first.await.unwrap().status, 200);
@@ -125,10 +125,10 @@ async fn the_final_error_names_the_exhausted_session_and_the_command_to_resume_i
     assert_eq!(begin(&client, sized("m", "x", 500), &child).await.unwrap().status, 200);
     // Both sessions have exhausted their budgets, and the error names each session in turn.
     for name in ["child", "the whole run"] {
-        let refused = begin(&client, sized("m", "x", 300), &child).await.unwrap();
-        let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
+        let rejected = begin(&client, sized("m", "x", 300), &child).await.unwrap();
+        let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
         assert!(
-            refused.status == 402
+            rejected.status == 402
                 && message.contains(&format!("Session \"{name}\" has reached its `session_budget_usd` limit")),
             "{message}"
         );
@@ -143,14 +143,17 @@ async fn the_final_error_names_the_exhausted_session_and_the_command_to_resume_i
 async fn a_client_can_set_session_limits_that_its_key_lacks() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let (app, client) = dollars(reply, json!({ "name": "agents", "session_tokens": 9_000 })).await;
-    let mut asked = named("run");
-    asked.push(("x-tokligence-session-budget-usd", "500".to_owned()));
-    assert_eq!(begin(&client, sized("m", "x", 400), &asked).await.unwrap().status, 200);
+    let mut headers = named("run");
+    headers.push(("x-tokligence-session-budget-usd", "500".to_owned()));
+    assert_eq!(begin(&client, sized("m", "x", 400), &headers).await.unwrap().status, 200);
     assert_eq!(ask(&client, "run", 400).await.status, 402, "also where a later request does not say so again");
-    for (options, says) in [(&[][..], "To resume it, add to its budget"), (&["--tokens", "500"], "")] {
+    for (options, expected_text) in [(&[][..], "To resume it, add to its budget"), (&["--tokens", "500"], "")] {
         let extended = gateway(&app, &[&["session", "extend", "run"], options].concat()).await;
-        let said = String::from_utf8_lossy(&extended.stderr).into_owned();
-        assert!(said.contains(says) && extended.status.success() == says.is_empty(), "{options:?}: {said}");
+        let stderr = String::from_utf8_lossy(&extended.stderr).into_owned();
+        assert!(
+            stderr.contains(expected_text) && extended.status.success() == expected_text.is_empty(),
+            "{options:?}: {stderr}"
+        );
     }
     assert_eq!(ask(&client, "other", 600).await.status, 200, "other sessions are unaffected");
     assert_eq!(client.chat(&sized("m", "x", 600)).await.unwrap().status, 200, "the daily session is unaffected");
@@ -167,9 +170,9 @@ async fn a_client_can_set_session_limits_that_its_key_lacks() {
 
 #[tokio::test]
 async fn a_response_is_never_capped_below_its_thinking_budget() {
-    let answer = json!({ "id": "m", "type": "message", "role": "assistant", "model": "m", "stop_reason": "end_turn",
+    let response = json!({ "id": "m", "type": "message", "role": "assistant", "model": "m", "stop_reason": "end_turn",
         "content": [{ "type": "text", "text": "ok" }], "usage": { "input_tokens": 10, "output_tokens": 1_500 } });
-    let reply = Reply::raw_body("application/json", &answer.to_string());
+    let reply = Reply::raw_body("application/json", &response.to_string());
     let app = app().pool("m", |pool| pool.set("dialect", "anthropic")).script(reply).start().await.unwrap();
     let request = json!({ "model": "m", "max_tokens": 4_000, "messages": [{ "role": "user", "content": "x" }],
         "thinking": { "type": "enabled", "budget_tokens": 2_000 } });
@@ -211,8 +214,8 @@ async fn unnamed_requests_and_those_over_the_daily_session_cap_share_one_session
     let sessions = done(&app, &["session", "list"]).await;
     let names: Vec<_> = sessions.as_array().unwrap().iter().map(|session| session["name"].as_str().unwrap()).collect();
     assert!(names.len() == 2 && names.contains(&"first") && names[0].starts_with("shared-20"), "{names:?}");
-    let told = |field: &str| sessions.as_array().unwrap().iter().all(|session| session[field].is_string());
-    assert!(told("key") && told("began_at"), "the shared one is of the same key: {sessions}");
+    let all_have = |field: &str| sessions.as_array().unwrap().iter().all(|session| session[field].is_string());
+    assert!(all_have("key") && all_have("began_at"), "the shared one is of the same key: {sessions}");
 }
 
 #[tokio::test]
@@ -226,9 +229,9 @@ async fn unpriced_or_unbounded_requests_are_rejected_in_a_session_with_a_budget(
     assert!(unpriced.status == 400 && message.contains("gateway model price set free"), "{message}");
     let mut search = sized("m", "x", 100);
     search["web_search_options"] = json!({});
-    let refused = client.chat(&search).await.unwrap();
-    let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert!(refused.status == 400 && message.contains("--session-reserve-usd"), "{message}");
+    let rejected = client.chat(&search).await.unwrap();
+    let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
+    assert!(rejected.status == 400 && message.contains("--session-reserve-usd"), "{message}");
     done(&app, &["key", "update", "agents", "--session-reserve-usd", "0.1"]).await;
     crate::rig::until(async || client.chat(&search).await.unwrap().status == 200).await;
 }

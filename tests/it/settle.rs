@@ -91,13 +91,20 @@ struct Wrong {
 }
 
 fn wrongs() -> Vec<Wrong> {
-    let wrong = |name, reply, stream, told, status, charged| Wrong { name, reply, stream, told, status, charged };
+    let case = |name, reply, stream, client_result, status, charged| Wrong {
+        name,
+        reply,
+        stream,
+        told: client_result,
+        status,
+        charged,
+    };
     let honest = || Reply::tokens(10).prompt_tokens(20);
     let prompt = prompt_tokens("x");
     let ten_words = 50;
     vec![
         // This case is first, so that it runs on a connection that was not idle before.
-        wrong(
+        case(
             "closed",
             Reply { act: ReplyAction::Close, ..Reply::default() },
             false,
@@ -105,11 +112,11 @@ fn wrongs() -> Vec<Wrong> {
             "cut",
             100,
         ),
-        wrong("plain, honest", honest(), false, (200, None), "ok", 30),
-        wrong("stream, honest", honest(), true, (200, None), "ok", 30),
-        wrong("plain, cut", Reply::cut_after(0), false, (502, Some("upstream_broken")), "cut", 100),
-        wrong("stream, cut", Reply::cut_after(4), true, (200, Some("upstream_broken")), "cut", prompt + 20),
-        wrong(
+        case("plain, honest", honest(), false, (200, None), "ok", 30),
+        case("stream, honest", honest(), true, (200, None), "ok", 30),
+        case("plain, cut", Reply::cut_after(0), false, (502, Some("upstream_broken")), "cut", 100),
+        case("stream, cut", Reply::cut_after(4), true, (200, Some("upstream_broken")), "cut", prompt + 20),
+        case(
             "stream, reset",
             Reply { act: ReplyAction::CutAfter { chunks: 0, reset: true }, chunk_delay_ms: 1, ..Reply::default() },
             true,
@@ -117,21 +124,14 @@ fn wrongs() -> Vec<Wrong> {
             "cut",
             prompt,
         ),
-        wrong("plain, no usage", honest().usage(Usage::Missing), false, (200, None), "ok", prompt + ten_words),
-        wrong("stream, no usage", honest().usage(Usage::Missing), true, (200, None), "ok", prompt + ten_words),
-        wrong("plain, usage too large", honest().usage(Usage::Off(490)), false, (200, None), "ok", 520),
-        wrong("stream, usage too large", honest().usage(Usage::Off(490)), true, (200, None), "ok", 520),
-        wrong("plain, usage absurd", honest().usage(Usage::Off(i64::MAX / 2)), false, (200, None), "ok", 100),
-        wrong(
-            "plain, negative usage",
-            honest().usage(Usage::Off(-5_000)),
-            false,
-            (200, None),
-            "ok",
-            prompt + ten_words,
-        ),
-        wrong("plain, usage of text", raw_usage(json!("lots")), false, (200, None), "ok", prompt + ten_words),
-        wrong(
+        case("plain, no usage", honest().usage(Usage::Missing), false, (200, None), "ok", prompt + ten_words),
+        case("stream, no usage", honest().usage(Usage::Missing), true, (200, None), "ok", prompt + ten_words),
+        case("plain, usage too large", honest().usage(Usage::Off(490)), false, (200, None), "ok", 520),
+        case("stream, usage too large", honest().usage(Usage::Off(490)), true, (200, None), "ok", 520),
+        case("plain, usage absurd", honest().usage(Usage::Off(i64::MAX / 2)), false, (200, None), "ok", 100),
+        case("plain, negative usage", honest().usage(Usage::Off(-5_000)), false, (200, None), "ok", prompt + ten_words),
+        case("plain, usage of text", raw_usage(json!("lots")), false, (200, None), "ok", prompt + ten_words),
+        case(
             "stream, usage of text",
             raw_usage(json!({"prompt_tokens": []})),
             true,
@@ -139,7 +139,7 @@ fn wrongs() -> Vec<Wrong> {
             "ok",
             prompt + ten_words,
         ),
-        wrong(
+        case(
             "stream, error inside",
             Reply { act: ReplyAction::ErrorAfter { chunks: 2 }, ..honest() },
             true,
@@ -147,9 +147,9 @@ fn wrongs() -> Vec<Wrong> {
             "cut",
             prompt + 10,
         ),
-        wrong("plain, 500", Reply::status(500), false, (500, Some("server_error")), "failed", 0),
-        wrong("garbage", Reply::garbage(), false, (502, Some("upstream_broken")), "cut", 100),
-        wrong("garbage JSON", Reply::garbage_json(), false, (502, Some("upstream_broken")), "cut", 100),
+        case("plain, 500", Reply::status(500), false, (500, Some("server_error")), "failed", 0),
+        case("garbage", Reply::garbage(), false, (502, Some("upstream_broken")), "cut", 100),
+        case("garbage JSON", Reply::garbage_json(), false, (502, Some("upstream_broken")), "cut", 100),
     ]
 }
 
@@ -161,10 +161,10 @@ fn raw_usage(usage: Value) -> Reply {
 async fn however_a_call_ends_it_is_charged_once_and_nothing_stays_reserved() {
     let app = tight(Reply::default()).await;
     let mut problems = Vec::new();
-    for wrong in wrongs() {
-        app.upstream.set(wrong.reply);
+    for case in wrongs() {
+        app.upstream.set(case.reply);
         let body = sized("m", "x", 100);
-        let (told, id) = if wrong.stream {
+        let (client_result, id) = if case.stream {
             let reply = app.client.chat_stream(&body).await.unwrap();
             let error = reply.error().map(|error| error["code"].as_str().unwrap_or("no code").to_owned());
             ((reply.status, error), reply.header("x-request-id").to_owned())
@@ -173,11 +173,11 @@ async fn however_a_call_ends_it_is_charged_once_and_nothing_stays_reserved() {
             let code = Some(reply.error_code()).filter(|code| !code.is_empty());
             ((reply.status, code), reply.header("x-request-id").to_owned())
         };
-        let expected = (wrong.told.0, wrong.told.1.map(str::to_owned));
+        let expected = (case.told.0, case.told.1.map(str::to_owned));
         let row = row_of(&app.client, &id).await;
-        let seen = (told, row["status"].as_str().unwrap().to_owned(), row["charged_tokens"].as_u64().unwrap());
-        if seen != (expected.clone(), wrong.status.to_owned(), wrong.charged) {
-            problems.push(format!("{}: {seen:?}, not {:?} {} {}", wrong.name, expected, wrong.status, wrong.charged));
+        let seen = (client_result, row["status"].as_str().unwrap().to_owned(), row["charged_tokens"].as_u64().unwrap());
+        if seen != (expected.clone(), case.status.to_owned(), case.charged) {
+            problems.push(format!("{}: {seen:?}, not {:?} {} {}", case.name, expected, case.status, case.charged));
         }
         idle(&app.client).await;
     }
@@ -201,18 +201,18 @@ impl Dice {
 /// Runs one client that randomly picks streaming, a timeout and the upstream's behavior, and may disconnect at any
 /// moment.
 async fn fickle(client: GatewayClient, seed: u64) {
-    let mut dice = Dice(seed);
+    let mut rng = Dice(seed);
     for i in 0..100 {
-        let tag = ["fine", "fine", "slow", "cut", "close", "hang", "liar"][dice.below(7) as usize];
-        let body = sized("m", &format!("{tag} {seed:02} {i:03}"), 50 + dice.below(200));
+        let tag = ["fine", "fine", "slow", "cut", "close", "hang", "liar"][rng.below(7) as usize];
+        let body = sized("m", &format!("{tag} {seed:02} {i:03}"), 50 + rng.below(200));
         let headers = [
-            ("x-tokligence-timeout-ms", (5 + dice.below(100)).to_string()),
-            ("x-tokligence-priority", dice.below(5).to_string()),
+            ("x-tokligence-timeout-ms", (5 + rng.below(100)).to_string()),
+            ("x-tokligence-priority", rng.below(5).to_string()),
         ];
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let stay = if dice.below(2) == 0 { Duration::from_millis(dice.below(60)) } else { PATIENCE };
+        let stay = if rng.below(2) == 0 { Duration::from_millis(rng.below(60)) } else { PATIENCE };
         // The result does not matter here, because the recorded usage is checked at the end.
-        if dice.below(2) == 0 {
+        if rng.below(2) == 0 {
             drop(tokio::time::timeout(stay, client.chat_with(&body, &headers)).await);
         } else {
             let stream = async { Some(client.open_stream(&body, &headers).await.ok()?.finish().await) };

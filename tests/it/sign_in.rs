@@ -52,8 +52,8 @@ async fn company_sso_tokens_are_accepted_instead_of_keys() {
     let ask = async |token: &str| app.client.with_key(token).chat(&sized("m", "x", 50)).await.unwrap();
 
     let token = provider.sign(ann.clone(), "itself").await.unwrap();
-    let answer = ask(&token).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    let response = ask(&token).await;
+    assert_eq!(response.status, 200, "{response:?}");
     let person = admin(&app, "/users/ann@example.com").await;
     assert_eq!(
         (&person["name"], &person["team"], &person["role"]),
@@ -63,7 +63,7 @@ async fn company_sso_tokens_are_accepted_instead_of_keys() {
     assert_eq!((&key["user"], &key["origin"]), (&json!("Ann"), &json!("issuer:company")), "{key}");
 
     // These are the tokens that a verifier must reject, each with its reason. A clock skew of one minute is tolerated.
-    for (claims, by, expected, why) in [
+    for (claims, signer, expected, reason) in [
         (with(json!({ "exp": now - 60 })), "itself", 200, ""),
         (with(json!({ "nbf": now + 60 })), "itself", 200, ""),
         (with(json!({ "exp": now - 300 })), "itself", 401, "the token has expired"),
@@ -94,9 +94,9 @@ async fn company_sso_tokens_are_accepted_instead_of_keys() {
         ),
         (json!({ "sub": "system:serviceaccount:search:web", "groups": "search" }), "itself", 200, ""),
     ] {
-        let answer = ask(&provider.sign(claims.clone(), by).await.unwrap()).await;
-        assert_eq!(answer.status, expected, "{claims} by {by}: {answer:?}");
-        assert!(String::from_utf8_lossy(&answer.body).contains(why), "{claims} by {by}: {answer:?}");
+        let response = ask(&provider.sign(claims.clone(), signer).await.unwrap()).await;
+        assert_eq!(response.status, expected, "{claims} by {signer}: {response:?}");
+        assert!(String::from_utf8_lossy(&response.body).contains(reason), "{claims} by {signer}: {response:?}");
     }
     let pod = admin(&app, "/keys/company%3A%20search%3Aweb").await;
     assert_eq!((&pod["team"], &pod["user"]), (&json!("search"), &Value::Null), "{pod}");
@@ -206,8 +206,8 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.run("document.querySelector('[name=team]').value = 'support'").await;
     browser.press("Save").await;
     browser.read("charged to team support").await;
-    let made = admin(&app, "/keys/my-editor").await;
-    assert_eq!((&made["user"], &made["team"]), (&json!("ann"), &json!("support")), "{made}");
+    let created = admin(&app, "/keys/my-editor").await;
+    assert_eq!((&created["user"], &created["team"]), (&json!("ann"), &json!("support")), "{created}");
     browser.open(&format!("{console}/people")).await;
     browser.read("This API key does not have admin access").await;
     a_program_signs_in(&app, &browser).await;
@@ -259,16 +259,19 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
         browser.text().await.contains("return to the terminal")
     })
     .await;
-    let said = login.wait_with_output().await.unwrap();
-    assert!(String::from_utf8_lossy(&said.stdout).contains("Signed in as root, team platform"), "{said:?}");
+    let login_output = login.wait_with_output().await.unwrap();
+    assert!(
+        String::from_utf8_lossy(&login_output.stdout).contains("Signed in as root, team platform"),
+        "{login_output:?}"
+    );
     let me = gateway(&["me", "--output", "json"]).output().await.unwrap();
     let me: Value = serde_json::from_slice(&me.stdout).unwrap();
     assert_eq!((&me["user"], &me["role"]), (&json!("root"), &json!("gateway_admin")), "{me}");
     let keys = gateway(&["key", "list"]).output().await.unwrap();
     assert!(keys.status.success() && String::from_utf8_lossy(&keys.stdout).contains("my-editor"), "{keys:?}");
     app.client.admin(Method::PATCH, "/teams/platform", Some(&json!({ "member_keys": 1 }))).await.unwrap();
-    let made = gateway(&["me", "new-key", "laptop"]).output().await.unwrap();
-    assert!(String::from_utf8_lossy(&made.stdout).contains("key  tok_"), "{made:?}");
+    let created = gateway(&["me", "new-key", "laptop"]).output().await.unwrap();
+    assert!(String::from_utf8_lossy(&created.stdout).contains("key  tok_"), "{created:?}");
     browser.open(&console).await;
     browser.read("Budgets and quotas near their limit").await;
     browser.close().await;

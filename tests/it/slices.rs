@@ -50,17 +50,17 @@ async fn a_key_with_ample_daily_quota_is_admitted_from_memory_and_counted_exactl
         .await;
 }
 
-/// Exhausts a quota from all nodes, while `harm` disrupts one node halfway through and `heal` restores it.
+/// Exhausts a quota from all nodes, while `inject_fault` disrupts one node halfway through and `recover` restores it.
 ///
 /// Returns the number of requests that reached the upstream, and the number that the quota allows.
 async fn used_up(
-    harm: impl AsyncFnOnce(&mut Cluster, usize),
-    heal: impl AsyncFnOnce(&mut Cluster, usize),
+    inject_fault: impl AsyncFnOnce(&mut Cluster, usize),
+    recover: impl AsyncFnOnce(&mut Cluster, usize),
 ) -> (u64, u64) {
     const ROOM: u64 = 4_000;
     let (mut cluster, clients) = with_quota(ROOM * COST).await;
     let leader = cluster.leader().await.unwrap();
-    let struck = leader % 3 + 1;
+    let victim = leader % 3 + 1;
     let senders = (0..12).map(|at| {
         let client = clients[at % 3].clone();
         // Send requests until the quota is exhausted or the node is gone.
@@ -71,9 +71,9 @@ async fn used_up(
     for arrivals in (0..=ROOM / 2).step_by(200) {
         cluster.upstream.wait_arrived(arrivals).await;
     }
-    harm(&mut cluster, struck).await;
+    inject_fault(&mut cluster, victim).await;
     let harmed = clock::boot_us();
-    let others = senders.into_iter().enumerate().filter(|(at, _)| at % 3 + 1 != struck);
+    let others = senders.into_iter().enumerate().filter(|(at, _)| at % 3 + 1 != victim);
     for (_, mut sender) in others {
         loop {
             let earlier = cluster.upstream.stats().requests;
@@ -91,13 +91,13 @@ async fn used_up(
     while clock::elapsed_since(harmed) < Duration::from_secs(3) {
         assert_eq!(ask(&clients[leader - 1]).await.unwrap().status, 429);
     }
-    heal(&mut cluster, struck).await;
+    recover(&mut cluster, victim).await;
     let key = clients[0].key().to_owned();
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
     // The quota that the node had not used becomes available to all nodes again.
     until(async || {
-        while ask(&clients[struck % 3]).await.unwrap().status == 200 {}
-        shown(&cluster, struck - 1).await == json!([ROOM * COST, 0])
+        while ask(&clients[victim % 3]).await.unwrap().status == 200 {}
+        shown(&cluster, victim - 1).await == json!([ROOM * COST, 0])
     })
     .await;
     for client in &clients {
@@ -113,14 +113,14 @@ async fn used_up(
 async fn a_quota_is_fully_used_although_a_slice_holder_is_paused_past_its_lease() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
     let resume = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].resume().unwrap();
-    let (passed, room) = used_up(pause, resume).await;
-    assert_eq!(passed, room);
+    let (passed, allowed) = used_up(pause, resume).await;
+    assert_eq!(passed, allowed);
 }
 
 #[tokio::test]
 async fn a_node_killed_while_holding_a_quota_slice_is_charged_once_for_its_usage() {
     let kill = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].kill9().await.unwrap();
-    let (passed, room) = used_up(kill, async |cluster, node| cluster.restart(node).await.unwrap()).await;
+    let (passed, allowed) = used_up(kill, async |cluster, node| cluster.restart(node).await.unwrap()).await;
     // At most four in-flight requests are charged even though they did not reach the upstream.
-    assert!((room - 4..=room).contains(&passed), "{passed} of {room}");
+    assert!((allowed - 4..=allowed).contains(&passed), "{passed} of {allowed}");
 }

@@ -40,11 +40,14 @@ fn size_of(path: &Path) -> u64 {
 
 fn needs(cluster: &Cluster, mut took_us: Vec<u64>) -> Needs {
     took_us.sort_unstable();
-    let most = |of: &dyn Fn(&support::GatewayProcess) -> u64| cluster.nodes.iter().map(of).max().unwrap();
+    let max_over_nodes =
+        |measure: &dyn Fn(&support::GatewayProcess) -> u64| cluster.nodes.iter().map(measure).max().unwrap();
     Needs {
-        memory_mb: most(&|node| node.rss_kb().unwrap()) >> 10,
-        disk_mb: most(&|node| size_of(node.data_dir())) >> 20,
-        files: most(&|node| std::fs::read_dir(format!("/proc/{}/fd", node.pid().unwrap())).unwrap().count() as u64),
+        memory_mb: max_over_nodes(&|node| node.rss_kb().unwrap()) >> 10,
+        disk_mb: max_over_nodes(&|node| size_of(node.data_dir())) >> 20,
+        files: max_over_nodes(&|node| {
+            std::fs::read_dir(format!("/proc/{}/fd", node.pid().unwrap())).unwrap().count() as u64
+        }),
         median_us: took_us[took_us.len() / 2],
     }
 }
@@ -64,10 +67,10 @@ async fn call(
         };
         let client = clients[turn % clients.len()].with_key(&key);
         let session = format!("run-{}", turn / 100 % SESSIONS);
-        let began = clock::boot_us();
-        let answer = client.chat_with(&sized("m", "x", 40), &[("x-tokligence-session", &session)]).await;
-        match answer {
-            Ok(reply) if reply.status == 200 => took.lock().unwrap().push(clock::boot_us() - began),
+        let started = clock::boot_us();
+        let response = client.chat_with(&sized("m", "x", 40), &[("x-tokligence-session", &session)]).await;
+        match response {
+            Ok(reply) if reply.status == 200 => took.lock().unwrap().push(clock::boot_us() - started),
             // The key was just revoked, or the node is restarting.
             _ => _ = failed.fetch_add(1, Ordering::Relaxed),
         }
@@ -77,7 +80,7 @@ async fn call(
 #[tokio::test(flavor = "multi_thread")]
 async fn node_resource_usage_stays_flat_over_a_busy_month() {
     let days: usize = std::env::var("DAYS").ok().and_then(|days| days.parse().ok()).unwrap_or(4);
-    let lasts = Duration::from_secs(if days < 10 { 3 } else { 20 });
+    let duration = Duration::from_secs(if days < 10 { 3 } else { 20 });
     let postgres = PostgresServer::start().unwrap();
     let redis = RedisServer::start().unwrap();
     let builder = ClusterBuilder::new(GATEWAYD, 3)
@@ -117,7 +120,7 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
             assert!(day <= 10 || revoked.0 < 300, "{name} {old}: {revoked:?}");
         }
         // Let the load run for the configured time.
-        tokio::time::sleep(lasts).await;
+        tokio::time::sleep(duration).await;
         callers.shutdown().await;
         let took = std::mem::take(&mut *took.lock().unwrap());
         let served = took.len();
@@ -137,18 +140,18 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
     report(&format!("{} bytes of the database for each call", postgres.sql("gateway", row).unwrap()));
     // The first days are a warm-up in which the retained state grows to its steady size.
     let part = days / 3;
-    let most = |of: fn(&Needs) -> u64, days: &[Needs]| days.iter().map(of).max().unwrap_or(0);
+    let max_over_days = |measure: fn(&Needs) -> u64, days: &[Needs]| days.iter().map(measure).max().unwrap_or(0);
     let early = &all[part..2 * part + 1];
     let late = &all[days - part..];
-    for (what, of, percent) in [
+    for (resource, measure, percent) in [
         ("memory", (|needs| needs.memory_mb) as fn(&Needs) -> u64, 120),
         ("disk", |needs| needs.disk_mb, 130),
         ("files", |needs| needs.files, 120),
         // When other tests run at the same time, latency depends on the CPU that they leave.
         ("the median", |needs| needs.median_us, if days < 10 { 10_000 } else { 200 }),
     ] {
-        let before = most(of, early);
-        let after = most(of, late);
-        assert!(after * 100 <= before.max(10) * percent, "{what} grows from {before} to {after}");
+        let before = max_over_days(measure, early);
+        let after = max_over_days(measure, late);
+        assert!(after * 100 <= before.max(10) * percent, "{resource} grows from {before} to {after}");
     }
 }

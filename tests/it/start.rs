@@ -25,11 +25,11 @@ fn http() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
 
-/// Asserts that startup fails with exit code 2 and the one-sentence error message `sentence`.
-fn refused(dir: &Path, args: &[&str], sentence: &str) {
+/// Asserts that startup fails with exit code 2 and the one-sentence error `message`.
+fn refused(dir: &Path, args: &[&str], message: &str) {
     let output = gatewayd(dir, args);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(said.trim_end(), format!("gatewayd: {sentence}"), "{args:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(stderr.trim_end(), format!("gatewayd: {message}"), "{args:?}");
     assert_eq!(output.status.code(), Some(2), "{args:?}");
 }
 
@@ -60,9 +60,9 @@ async fn commands_printed_by_dev_mode_work_when_pasted() {
             let (name, value) = header.split_once(": ").unwrap();
             request = request.header(name, value);
         }
-        let answer = request.send().await.unwrap();
-        assert_eq!(answer.status(), 200, "{line}");
-        let body = answer.text().await.unwrap();
+        let response = request.send().await.unwrap();
+        assert_eq!(response.status(), 200, "{line}");
+        let body = response.text().await.unwrap();
         assert_eq!(body.starts_with("data: ") && body.ends_with("data: [DONE]\n\n"), streams, "{line}\n{body}");
     }
 }
@@ -84,8 +84,8 @@ async fn wait_for_lines(gateway: &support::GatewayProcess, start: &str, count: u
 async fn a_second_process_on_the_same_data_is_rejected() {
     let gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
     let dir = gateway.data_dir().to_str().unwrap();
-    let sentence = format!("the data directory {dir} is in use by another process");
-    refused(gateway.data_dir(), &["dev", "--data-dir", dir, "--listen", "127.0.0.1:0"], &sentence);
+    let message = format!("the data directory {dir} is in use by another process");
+    refused(gateway.data_dir(), &["dev", "--data-dir", dir, "--listen", "127.0.0.1:0"], &message);
 }
 
 #[test]
@@ -104,15 +104,15 @@ fn a_port_in_use_gives_one_error_message() {
 fn an_uncreatable_data_directory_gives_one_error_message() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("file"), "").unwrap();
-    let sentence = "failed to create the data directory file/data: Not a directory (os error 20)";
-    refused(dir.path(), &["dev", "--data-dir", "file/data"], sentence);
+    let message = "failed to create the data directory file/data: Not a directory (os error 20)";
+    refused(dir.path(), &["dev", "--data-dir", "file/data"], message);
 }
 
 #[test]
 fn dev_mode_never_listens_beyond_loopback() {
     let dir = tempfile::tempdir().unwrap();
-    let sentence = "http.listen: dev mode can only listen on a loopback address, not on 0.0.0.0:8081; use `gatewayd serve` to accept remote connections";
-    refused(dir.path(), &["dev", "--listen", "0.0.0.0:8081"], sentence);
+    let message = "http.listen: dev mode can only listen on a loopback address, not on 0.0.0.0:8081; use `gatewayd serve` to accept remote connections";
+    refused(dir.path(), &["dev", "--listen", "0.0.0.0:8081"], message);
 }
 
 #[test]
@@ -121,9 +121,9 @@ fn an_invalid_configuration_gives_one_message_per_problem() {
     std::fs::write(dir.path().join("bad.toml"), "[http]\nlistn = \"x\"\n[scheduling]\npolicy = \"fair\"\n").unwrap();
     for args in [["dev", "--config", "bad.toml"].as_slice(), &["config", "check", "--config", "bad.toml"]] {
         let output = gatewayd(dir.path(), args);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("bad.toml: line 2: http.listn: unknown key; did you mean `listen`?"), "{said}");
-        assert!(said.contains("bad.toml: line 4: scheduling.policy: unknown variant `fair`"), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains("bad.toml: line 2: http.listn: unknown key; did you mean `listen`?"), "{stderr}");
+        assert!(stderr.contains("bad.toml: line 4: scheduling.policy: unknown variant `fair`"), "{stderr}");
         assert_eq!(output.status.code(), Some(2));
     }
 }
@@ -136,10 +136,10 @@ fn the_printed_default_config_is_valid_except_for_the_admin_key() {
     let text = String::from_utf8(printed.stdout).unwrap();
     std::fs::write(dir.path().join("all.toml"), &text).unwrap();
     let line = text.lines().position(|line| line.starts_with("admin_key")).unwrap() + 1;
-    let sentence = format!(
+    let message = format!(
         "all.toml: line {line}: identity.admin_key: is required; we recommend setting it as env:NAME or file:PATH"
     );
-    refused(dir.path(), &["config", "check", "--config", "all.toml"], &sentence);
+    refused(dir.path(), &["config", "check", "--config", "all.toml"], &message);
 }
 
 #[tokio::test]

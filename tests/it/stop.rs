@@ -79,8 +79,8 @@ async fn a_stopping_node_responds_to_queued_requests() {
 async fn until_refused(client: GatewayClient) -> bool {
     loop {
         if let Err(error) = client.chat(&chat_body("loopback", "hello", 8)).await {
-            let refused = |cause: &reqwest::Error| cause.is_connect();
-            return !error.chain().any(|cause| cause.downcast_ref().is_some_and(refused));
+            let is_connect_error = |cause: &reqwest::Error| cause.is_connect();
+            return !error.chain().any(|cause| cause.downcast_ref().is_some_and(is_connect_error));
         }
     }
 }

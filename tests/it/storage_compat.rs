@@ -84,23 +84,23 @@ async fn seen(client: &GatewayClient) -> Value {
     Value::Object(seen)
 }
 
-/// Appends to `lost` every value in `then` that is missing or different in `now`. New values are ignored.
-fn lost(then: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
-    match (then, now) {
-        (Value::Object(then), Value::Object(now)) => {
-            for (name, then) in then.iter().filter(|(name, _)| !MOVES.contains(&name.as_str())) {
-                self::lost(then, now.get(name).unwrap_or(&Value::Null), &format!("{at}.{name}"), lost);
+/// Appends to `lost` every value in `recorded` that is missing or different in `now`. New values are ignored.
+fn lost(recorded: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
+    match (recorded, now) {
+        (Value::Object(recorded), Value::Object(now)) => {
+            for (name, recorded) in recorded.iter().filter(|(name, _)| !MOVES.contains(&name.as_str())) {
+                self::lost(recorded, now.get(name).unwrap_or(&Value::Null), &format!("{at}.{name}"), lost);
             }
         }
-        (Value::Array(then), Value::Array(now)) if then.len() <= now.len() => {
-            for (place, then) in then.iter().enumerate() {
+        (Value::Array(recorded), Value::Array(now)) if recorded.len() <= now.len() => {
+            for (place, recorded) in recorded.iter().enumerate() {
                 // Match by name, because new entries may appear between the old entries.
-                let named = now.iter().find(|now| then["name"].is_string() && now["name"] == then["name"]);
-                self::lost(then, named.unwrap_or(&now[place]), &format!("{at}[{place}]"), lost);
+                let named = now.iter().find(|now| recorded["name"].is_string() && now["name"] == recorded["name"]);
+                self::lost(recorded, named.unwrap_or(&now[place]), &format!("{at}[{place}]"), lost);
             }
         }
-        _ if then == now => {}
-        _ => lost.push(format!("{at}: {now} instead of {then}")),
+        _ if recorded == now => {}
+        _ => lost.push(format!("{at}: {now} instead of {recorded}")),
     }
 }
 
@@ -165,8 +165,9 @@ async fn serve_more(admin: &GatewayClient, keys: &Value) {
 async fn again(client: &GatewayClient) -> Value {
     let once = client.chat_with(&chat_body("quick", "once", 20), &[("idempotency-key", "k-1")]).await.unwrap();
     assert_eq!(once.status, 200, "{}", once.json());
-    let said = client.request(Method::POST, "/v1/responses").json(&json!({"model": "quick", "input": "remember me"}));
-    let response = client.send(said).await.unwrap().json();
+    let request =
+        client.request(Method::POST, "/v1/responses").json(&json!({"model": "quick", "input": "remember me"}));
+    let response = client.send(request).await.unwrap().json();
     json!({"once": once.json(), "response": response})
 }
 
@@ -235,30 +236,30 @@ async fn record_stores(binary: &str, to: &Path) {
 }
 
 /// Returns the recorded state, except for limits that a time rule sets now but did not set at the time of recording.
-async fn at_this_hour(client: &GatewayClient, then: &Value) -> Value {
-    let mut then = then["seen"].clone();
+async fn at_this_hour(client: &GatewayClient, recorded: &Value) -> Value {
+    let mut recorded = recorded["seen"].clone();
     let rules = client.admin(Method::GET, "/time-rules", None).await.unwrap().1;
     let in_force = rules["time_rules"].as_array().unwrap().iter().filter(|rule| rule["in_force"] == true);
     let set: Vec<&Value> = in_force.flat_map(|rule| rule["set"].as_array().unwrap()).map(|set| &set["of"]).collect();
-    let pools = then.pointer_mut("/~1pools/pools").and_then(Value::as_array_mut).into_iter().flatten();
+    let pools = recorded.pointer_mut("/~1pools/pools").and_then(Value::as_array_mut).into_iter().flatten();
     for pool in pools.filter(|pool| set.contains(&&pool["model"])) {
         pool.as_object_mut().unwrap().remove("version");
         let limits = pool["limits"].as_object_mut().unwrap();
         ["rps", "burst_requests"].iter().for_each(|name| _ = limits.remove(*name));
     }
-    then
+    recorded
 }
 
-async fn is_all_there(client: &GatewayClient, then: &Value) {
+async fn is_all_there(client: &GatewayClient, recorded: &Value) {
     let mut missing = Vec::new();
-    lost(&at_this_hour(client, then).await, &seen(client).await, "", &mut missing);
+    lost(&at_this_hour(client, recorded).await, &seen(client).await, "", &mut missing);
     assert!(missing.is_empty(), "{}", missing.join("\n"));
-    let app = with(client, &then["keys"], "app");
+    let app = with(client, &recorded["keys"], "app");
     assert_eq!(app.chat(&chat_body("quick", "more", 20)).await.unwrap().status, 200);
-    assert_eq!(with(client, &then["keys"], "revoked").chat(&chat_body("quick", "x", 9)).await.unwrap().status, 401);
-    let id = then["again"]["response"]["id"].as_str().unwrap();
+    assert_eq!(with(client, &recorded["keys"], "revoked").chat(&chat_body("quick", "x", 9)).await.unwrap().status, 401);
+    let id = recorded["again"]["response"]["id"].as_str().unwrap();
     let response = app.send(app.request(Method::GET, &format!("/v1/responses/{id}"))).await.unwrap();
-    assert_eq!(response.json()["output"], then["again"]["response"]["output"]);
+    assert_eq!(response.json()["output"], recorded["again"]["response"]["output"]);
 }
 
 fn then(stored: &StorageFixture, name: &str) -> Value {
@@ -297,8 +298,8 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         std::fs::write(&file, config.to_toml()).unwrap();
         let backup = stored.path("ledger.backup");
         let restore = ["cluster", "restore", backup.to_str().unwrap(), "--config", file.to_str().unwrap()];
-        let ran = tokio::process::Command::new(GATEWAY).args(restore).arg("--yes").output().await.unwrap();
-        assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
+        let output = tokio::process::Command::new(GATEWAY).args(restore).arg("--yes").output().await.unwrap();
+        assert_eq!(output.status.code(), Some(0), "{}", said(&output));
         let (_node, client) = start(GATEWAYD, &data, config).await;
         let mut missing = Vec::new();
         let then = at_this_hour(&client, &then).await;

@@ -45,10 +45,10 @@ pub(crate) async fn lookups(client: &GatewayClient, layer: &str, result: &str) -
 }
 
 pub(crate) async fn mode_is(client: &GatewayClient, mode: &str, active: f64) {
-    let is_so = |metrics: &support::Metrics| {
+    let condition = |metrics: &support::Metrics| {
         metrics.get("tokligence_degradation_mode_active", &[("mode", mode)]) == Some(active)
     };
-    client.metrics_until(PATIENCE, is_so).await.unwrap();
+    client.metrics_until(PATIENCE, condition).await.unwrap();
 }
 
 async fn status(client: &GatewayClient, path: &str) -> u16 {
@@ -147,8 +147,8 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
         assert!(call.json()["max_tokens"].as_u64().unwrap() + prompt_tokens("x") <= 100, "{}", call.json());
     }
     let large = sized("m", &"x".repeat(200), 400);
-    let refused = retried(|| async { strangers(&app.client, 101)[100].chat(&large).await.unwrap() }).await;
-    assert_eq!((refused.status, refused.error_code().as_str()), (400, "request_exceeds_limit"));
+    let rejected = retried(|| async { strangers(&app.client, 101)[100].chat(&large).await.unwrap() }).await;
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (400, "request_exceeds_limit"));
     assert!(app.gateway.log().contains("under the fail-open limits"));
     // The daily allowance is 1,000 tokens, or ten requests of 100 each. The upstream uses the full output limit.
     app.upstream.set(Reply::default().prompt_tokens(prompt_tokens("x")));
@@ -258,10 +258,10 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
     }
     let mut slowest_admin = Duration::ZERO;
     let mut slowest_to_heal = Duration::ZERO;
-    for what in ["kill postgres", "kill redis", "kill both", "pause postgres", "pause redis", "pause both"] {
-        let postgres = !what.ends_with("redis");
-        let redis = !what.ends_with("postgres");
-        let kill = what.starts_with("kill");
+    for fault in ["kill postgres", "kill redis", "kill both", "pause postgres", "pause redis", "pause both"] {
+        let postgres = !fault.ends_with("redis");
+        let redis = !fault.ends_with("postgres");
+        let kill = fault.starts_with("kill");
         match (postgres, kill) {
             (true, true) => stores.postgres.kill().unwrap(),
             (true, false) => stores.postgres.pause().unwrap(),
@@ -275,7 +275,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
         if postgres {
             // Listing keys requires the database, so the request fails immediately while the database is unavailable.
             let asked_us = clock::boot_us();
-            assert_eq!(app.client.admin(Method::GET, "/keys", None).await.unwrap().0, 503, "{what}");
+            assert_eq!(app.client.admin(Method::GET, "/keys", None).await.unwrap().0, 503, "{fault}");
             slowest_admin = slowest_admin.max(clock::elapsed_since(asked_us));
         }
         for _ in 0..8 {
@@ -284,7 +284,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
             assert_eq!(
                 (reply.status, reply.header("x-tokligence-quota-remaining")),
                 (200, &*(3_000 - spent).to_string()),
-                "{what}"
+                "{fault}"
             );
             slowest = slowest.max(reply.elapsed());
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -299,11 +299,11 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
             (true, false) => stores.redis.resume().unwrap(),
             (false, _) => {}
         }
-        let began_us = clock::boot_us();
-        let fresh = healed(&app, what).await;
-        slowest_to_heal = slowest_to_heal.max(clock::elapsed_since(began_us));
-        assert!(slowest_to_heal < HEALED_MAX, "{what} healed in {slowest_to_heal:?}");
-        assert_eq!(ask(&fresh).await.status, 200, "{what}");
+        let started_us = clock::boot_us();
+        let fresh = healed(&app, fault).await;
+        slowest_to_heal = slowest_to_heal.max(clock::elapsed_since(started_us));
+        assert!(slowest_to_heal < HEALED_MAX, "{fault} healed in {slowest_to_heal:?}");
+        assert_eq!(ask(&fresh).await.status, 200, "{fault}");
     }
     let waited = app.client.metrics().await.unwrap().get("tokligence_key_store_wait_ms_max", &[]).unwrap();
     let waited = Duration::from_secs_f64(waited / 1_000.0);
@@ -322,9 +322,9 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
 }
 
 /// Creates a key as soon as the stores accept one again, which proves that they have recovered.
-async fn healed(app: &TestApp, what: &str) -> GatewayClient {
-    let name = what.replace(' ', "-");
-    let made = async {
+async fn healed(app: &TestApp, fault: &str) -> GatewayClient {
+    let name = fault.replace(' ', "-");
+    let create = async {
         loop {
             if let Ok(key) = app.client.create_key(&json!({ "name": name })).await {
                 return app.client.with_key(&key);
@@ -332,14 +332,14 @@ async fn healed(app: &TestApp, what: &str) -> GatewayClient {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, made).await.unwrap()
+    tokio::time::timeout(PATIENCE, create).await.unwrap()
 }
 
 /// Waits until the client's key is served again.
 async fn heals(client: &GatewayClient) {
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     while ask(client).await.status != 200 {
-        assert!(clock::elapsed_since(began_us) < HEALED_MAX, "not healed");
+        assert!(clock::elapsed_since(started_us) < HEALED_MAX, "not healed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -355,16 +355,16 @@ async fn after_restoring_an_older_dump_newer_keys_get_401_and_revocations_persis
     assert_eq!(ask(&since).await.status, 200);
     assert_eq!(app.client.admin(Method::DELETE, "/keys/revoked", None).await.unwrap().0, 200);
     stores.postgres.restore("gateway", &dump).unwrap();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     while ask(&since).await.status != 401 {
-        assert!(clock::elapsed_since(began_us) < HEALED_MAX, "a key that no store knows is still served");
+        assert!(clock::elapsed_since(started_us) < HEALED_MAX, "a key that no store knows is still served");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let alive =
         stores.postgres.sql("gateway", "SELECT count(*) FROM api_keys WHERE name = 'revoked' AND revoked_at IS NULL");
     assert_eq!(alive.unwrap(), "1", "the key is active in the dump");
-    let refused = ask(&revoked).await;
-    assert_eq!((refused.status, refused.error_code().as_str()), (401, "invalid_api_key"));
+    let rejected = ask(&revoked).await;
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (401, "invalid_api_key"));
     assert_eq!(ask(&app.client).await.status, 200);
 }
 

@@ -59,8 +59,8 @@ async fn a_client_receives_keepalives_before_a_slow_upstream_responds() {
     upstream.set(Reply::tokens(2).held());
     let app = start(&[&upstream]).await;
     for (client, ping) in DIALECTS {
-        let told = rest(open(&app, client).await, ping, &[&upstream]).await;
-        assert!(told.contains("word"), "{client}: {told}");
+        let received = rest(open(&app, client).await, ping, &[&upstream]).await;
+        assert!(received.contains("word"), "{client}: {received}");
     }
 }
 
@@ -75,11 +75,11 @@ async fn a_failure_after_the_headers_are_sent_is_retried_on_another_target() {
             failing.set(Reply::status(503).held());
         }
         let response = open(&app, client).await;
-        let (asked, spare) = if one.stats().in_flight > 0 { (&one, &other) } else { (&other, &one) };
+        let (first_tried, spare) = if one.stats().in_flight > 0 { (&one, &other) } else { (&other, &one) };
         spare.set(Reply::tokens(2));
-        let told = rest(response, ping, &[asked]).await;
-        assert!(told.contains("word"), "{client}: {told}");
-        assert!(!told.contains("error\":{"), "{client}: {told}");
+        let received = rest(response, ping, &[first_tried]).await;
+        assert!(received.contains("word"), "{client}: {received}");
+        assert!(!received.contains("error\":{"), "{client}: {received}");
     }
 }
 
@@ -89,10 +89,14 @@ async fn a_failure_after_the_headers_are_sent_is_reported_in_the_client_dialect(
     upstream.set(Reply::status(503).held());
     let app = start(&[&upstream]).await;
     for (client, ping) in DIALECTS {
-        let told = rest(open(&app, client).await, ping, &[&upstream]).await;
-        let event = told.lines().rev().find_map(|line| line.strip_prefix("data: "));
+        let received = rest(open(&app, client).await, ping, &[&upstream]).await;
+        let event = received.lines().rev().find_map(|line| line.strip_prefix("data: "));
         let event: Value = serde_json::from_str(event.unwrap_or_default()).unwrap_or_default();
-        assert!(event["error"]["message"].is_string(), "{client}: {told}");
-        assert_eq!(told.contains("event: error\n"), matches!(client, "anthropic" | "responses"), "{client}: {told}");
+        assert!(event["error"]["message"].is_string(), "{client}: {received}");
+        assert_eq!(
+            received.contains("event: error\n"),
+            matches!(client, "anthropic" | "responses"),
+            "{client}: {received}"
+        );
     }
 }

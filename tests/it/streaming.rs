@@ -75,8 +75,8 @@ async fn an_event_is_forwarded_before_the_next_one_arrives() {
     let app = start(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(9) }).await;
     for (client, upstream) in PAIRS {
         let mut response = open(&app, client, upstream, 50).await;
-        let came = tokio::time::timeout(PATIENCE, words(&mut response, 1)).await;
-        assert_eq!(came, Ok(true), "{client} {upstream}");
+        let arrived = tokio::time::timeout(PATIENCE, words(&mut response, 1)).await;
+        assert_eq!(arrived, Ok(true), "{client} {upstream}");
     }
 }
 
@@ -85,17 +85,17 @@ async fn events_are_forwarded_without_nagle_delays() {
     let app = start(Reply::tokens(30).chunk_delay(Duration::from_millis(10))).await;
     for (client, upstream) in PAIRS {
         // With Nagle's algorithm, 30 delays of 40 ms would take four times as long as the upstream does.
-        let mut least = u64::MAX;
+        let mut fastest_us = u64::MAX;
         for _ in 0..TRIES {
-            let began = boot_us();
+            let started = boot_us();
             let mut response = open(&app, client, upstream, 50).await;
             assert!(words(&mut response, 30).await, "{client} {upstream}");
-            least = least.min(boot_us() - began);
-            if least < 900_000 {
+            fastest_us = fastest_us.min(boot_us() - started);
+            if fastest_us < 900_000 {
                 break;
             }
         }
-        assert!(least < 900_000, "{client} {upstream}: {least} us");
+        assert!(fastest_us < 900_000, "{client} {upstream}: {fastest_us} us");
     }
 }
 
@@ -103,7 +103,7 @@ async fn events_are_forwarded_without_nagle_delays() {
 async fn a_client_disconnect_closes_the_upstream_immediately() {
     let app = start(Reply::tokens(10_000).chunk_delay(Duration::from_millis(5))).await;
     for (client, upstream) in PAIRS {
-        let mut least = u64::MAX;
+        let mut fastest_us = u64::MAX;
         for _ in 0..TRIES {
             app.upstream.clear();
             let mut response = open(&app, client, upstream, 10_000).await;
@@ -112,12 +112,12 @@ async fn a_client_disconnect_closes_the_upstream_immediately() {
             drop(response);
             app.upstream.wait_ended(1).await;
             let closed = app.upstream.calls()[0].closed_early_at.expect("the upstream was closed early");
-            least = least.min(closed.saturating_sub(gone));
-            if least < GONE_MAX_US {
+            fastest_us = fastest_us.min(closed.saturating_sub(gone));
+            if fastest_us < GONE_MAX_US {
                 break;
             }
         }
-        assert!(least < GONE_MAX_US, "{client} {upstream}: {least} us");
+        assert!(fastest_us < GONE_MAX_US, "{client} {upstream}: {fastest_us} us");
     }
 }
 

@@ -51,7 +51,7 @@ impl Provider {
 }
 
 /// Responds to one request and closes the connection.
-async fn answer(stream: TcpStream, good: Arc<Mutex<BTreeSet<&'static str>>>, seen: Arc<Mutex<Vec<String>>>) {
+async fn answer(stream: TcpStream, valid_keys: Arc<Mutex<BTreeSet<&'static str>>>, seen: Arc<Mutex<Vec<String>>>) {
     let mut stream = BufStream::new(stream);
     let mut first = String::new();
     let mut key = String::new();
@@ -71,11 +71,11 @@ async fn answer(stream: TcpStream, good: Arc<Mutex<BTreeSet<&'static str>>>, see
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await.unwrap();
-    let is_good = good.lock().unwrap().contains(key.as_str());
+    let is_valid = valid_keys.lock().unwrap().contains(key.as_str());
     if first.starts_with("POST") {
         seen.lock().unwrap().push(key);
     }
-    let (status, said) = match is_good {
+    let (status, response_body) = match is_valid {
         true => (
             "200 OK",
             r#"{"choices":[{"index":0,"message":{"role":"assistant","content":"hi"},"finish_reason":"stop"}]}"#,
@@ -83,7 +83,7 @@ async fn answer(stream: TcpStream, good: Arc<Mutex<BTreeSet<&'static str>>>, see
         false => ("401 Unauthorized", r#"{"error":{"message":"no such key"}}"#),
     };
     let head = format!("HTTP/1.1 {status}\r\ncontent-type: application/json\r\nconnection: close\r\n");
-    let whole = format!("{head}content-length: {}\r\n\r\n{said}", said.len());
+    let whole = format!("{head}content-length: {}\r\n\r\n{response_body}", response_body.len());
     stream.write_all(whole.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
 }
@@ -124,12 +124,12 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
     }
     assert_eq!(provider.asked_with(), [ONE; 3]);
 
-    let refused = set(&cluster.nodes[0], BAD, &[]).await;
-    assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
+    let rejected = set(&cluster.nodes[0], BAD, &[]).await;
+    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
     assert!(
-        said(&refused).contains("rejected the API key for target \"m\" with status 401. No changes were saved."),
+        said(&rejected).contains("rejected the API key for target \"m\" with status 401. No changes were saved."),
         "{}",
-        said(&refused)
+        said(&rejected)
     );
     assert_eq!(done(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], Value::Array(Vec::new()));
 
@@ -167,16 +167,16 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
 }
 
 async fn nobody_tells_a_key(client: &GatewayClient, nodes: &[GatewayProcess]) {
-    let mut told: Vec<String> = nodes.iter().map(GatewayProcess::log).collect();
+    let mut outputs: Vec<String> = nodes.iter().map(GatewayProcess::log).collect();
     let root = client.with_key(client.admin_key());
     for path in ["audit", "events?last=100", "cluster/backup", "target-keys", "circuits"] {
-        let answer = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
-        assert_eq!(answer.status, 200, "{path}");
-        told.push(String::from_utf8_lossy(&answer.body).into_owned());
+        let response = root.send(root.request(Method::GET, &format!("/api/v1/admin/{path}"))).await.unwrap();
+        assert_eq!(response.status, 200, "{path}");
+        outputs.push(String::from_utf8_lossy(&response.body).into_owned());
     }
-    assert!(told[nodes.len()].contains("target_key.set"), "{}", told[nodes.len()]);
+    assert!(outputs[nodes.len()].contains("target_key.set"), "{}", outputs[nodes.len()]);
     for key in [ONE, TWO, BAD] {
-        assert_eq!(told.iter().find(|text| text.contains(&key[..15])), None);
+        assert_eq!(outputs.iter().find(|text| text.contains(&key[..15])), None);
     }
 }
 
@@ -192,8 +192,8 @@ async fn the_previous_key_is_used_when_the_provider_rejects_the_new_one() {
     let log = app.gateway.log();
     assert!(log.contains("using the previous key"), "{log}");
     provider.takes(&[]);
-    let refused = app.client.chat(&chat_body("m", "hello", 20)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (502, "upstream_key_refused"));
+    let rejected = app.client.chat(&chat_body("m", "hello", 20)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (502, "upstream_key_refused"));
 
     // Once its hour has passed, the previous key is no longer stored anywhere.
     let file = app.gateway.data_dir().join("target-keys.json");
@@ -241,9 +241,9 @@ async fn a_valid_key_closes_the_circuit_and_a_newly_configured_key_takes_effect(
 #[tokio::test]
 async fn an_untestable_key_is_accepted_when_requested() {
     let app = app().pool("m", |pool| pool.set("base_url", "http://127.0.0.1:9/v1")).start().await.unwrap();
-    let refused = set(&app.gateway, TWO, &[]).await;
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(said(&refused).contains("the provider is unreachable"), "{}", said(&refused));
+    let rejected = set(&app.gateway, TWO, &[]).await;
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(said(&rejected).contains("the provider is unreachable"), "{}", said(&rejected));
     let taken = set(&app.gateway, TWO, &["--untested"]).await;
     assert!(taken.status.success() && said(&taken).contains("the test was skipped on request"), "{}", said(&taken));
 }

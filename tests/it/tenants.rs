@@ -65,9 +65,9 @@ async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_reje
         pending.push(begin(&limited, sized("m", &format!("{i}"), 100), &[]));
     }
     let replies = replies(pending).await;
-    let (passed, refused): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.status == 200);
+    let (passed, rejected): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.status == 200);
     assert!((29..=30).contains(&passed.len()), "{} passed", passed.len());
-    for reply in refused {
+    for reply in rejected {
         assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
         assert_eq!((reply.queue_wait_ms(), reply.header("x-tokligence-queue-position")), (0.0, ""));
         assert!(reply.elapsed() < Duration::from_millis(500), "{:?}", reply.elapsed());
@@ -90,11 +90,11 @@ async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_releas
     let client = client_with(&app, json!({"name": "two", "concurrency": 2})).await;
     let two: Vec<_> = (0..2).map(|i| begin(&client, sized("m", &format!("{i}"), 100), &[])).collect();
     app.upstream.wait_in_flight(2).await;
-    let began_us = clock::boot_us();
-    let refused = client.chat(&sized("m", "third", 100)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", refused.json());
-    assert!(clock::elapsed_since(began_us) < Duration::from_secs(1));
-    assert!(!refused.header("retry-after").is_empty());
+    let started_us = clock::boot_us();
+    let rejected = client.chat(&sized("m", "third", 100)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", rejected.json());
+    assert!(clock::elapsed_since(started_us) < Duration::from_secs(1));
+    assert!(!rejected.header("retry-after").is_empty());
     let other = begin(&app.client, sized("m", "other key", 100), &[]);
     app.upstream.wait_in_flight(3).await;
     app.upstream.open();
@@ -109,8 +109,8 @@ async fn a_rejection_by_one_limit_consumes_nothing_from_the_others() {
     let client = client_with(&app, json!({"name": "both", "rpm": 1, "burst_requests": 1, "tokens_per_day": 500})).await;
     assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
     for _ in 0..20 {
-        let refused = client.chat(&sized("m", "x", 400)).await.unwrap();
-        assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"));
+        let rejected = client.chat(&sized("m", "x", 400)).await.unwrap();
+        assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"));
     }
     // Charging 20 x 400 tokens would have emptied the pool, and this request would wait 85 s. Instead, 900 of the 1,000
     // tokens remain.
@@ -127,8 +127,8 @@ async fn a_revoked_key_is_rejected_but_its_running_request_completes() {
     app.upstream.wait_in_flight(1).await;
     let (status, _) = app.client.admin(reqwest::Method::DELETE, "/keys/short-lived", None).await.unwrap();
     assert_eq!(status, 200);
-    let refused = client.chat(&sized("m", "after", 100)).await.unwrap();
-    assert_eq!((refused.status, refused.error_code().as_str()), (401, "invalid_api_key"));
+    let rejected = client.chat(&sized("m", "after", 100)).await.unwrap();
+    assert_eq!((rejected.status, rejected.error_code().as_str()), (401, "invalid_api_key"));
     app.upstream.open();
     assert_eq!(running.await.unwrap().status, 200);
     assert_eq!(app.upstream.stats().requests, 1);

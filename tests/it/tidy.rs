@@ -221,8 +221,8 @@ fn no_file_is_too_long() {
         if is_test(&path) || path.starts_with(GENERATED) {
             continue;
         }
-        let own = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        let lines = own.lines().count();
+        let non_test_code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let lines = non_test_code.lines().count();
         if lines > LINES_MAX {
             problems.push(format!("{path} has {lines} lines, split it below {LINES_MAX}"));
         }
@@ -237,7 +237,8 @@ pub(crate) fn is_test(path: &str) -> bool {
 #[test]
 fn every_file_has_a_module_doc() {
     let silent = files(&[".rs"]).into_iter().filter(|(_, text)| !text.starts_with("//! "));
-    let problems: Vec<_> = silent.map(|(path, _)| format!("{path} must begin with `//! ` and what it is")).collect();
+    let problems: Vec<_> =
+        silent.map(|(path, _)| format!("{path} must start with a `//! ` comment that states its job")).collect();
     check(&problems);
 }
 

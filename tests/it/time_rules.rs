@@ -111,15 +111,15 @@ async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     let audit = app.client.admin(Method::GET, "/audit", None).await.unwrap().1;
     assert!(audit["events"].as_array().unwrap().iter().any(|event| event["action"] == "time_rule.set"), "{audit}");
 
-    for (args, code, says) in [
+    for (args, code, expected_text) in [
         (&["time-rule", "set", "now", "--set", "n.max_rpm=5"][..], 1, "model \"n\" is not configured"),
         (&["time-rule", "set", "now", "--set", "key:nobody.rpm=5"], 1, "There is no key named \"nobody\". Create it"),
         (&["time-rule", "set", "new", "--set", "m.max_rpm=5"], 1, "`from`"),
         (&["time-rule", "remove", "old"], 1, "Schedule \"old\" was not found"),
     ] {
-        let ran = gateway(node, args).await;
-        assert_eq!(ran.status.code(), Some(code), "{args:?}: {}", said(&ran));
-        assert!(said(&ran).contains(says), "{args:?}: {}", said(&ran));
+        let output = gateway(node, args).await;
+        assert_eq!(output.status.code(), Some(code), "{args:?}: {}", said(&output));
+        assert!(said(&output).contains(expected_text), "{args:?}: {}", said(&output));
     }
     done(node, &["time-rule", "remove", "now"]).await;
     assert_eq!(done(node, &["time-rule", "list"]).await, json!([]));
@@ -143,11 +143,11 @@ async fn rpm_at(node: &GatewayProcess, index: u64) -> Value {
 #[tokio::test]
 async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader_loss() {
     let wall = WallClock::new().unwrap();
-    let wrong = WallClock::new().unwrap();
-    let mut cluster = three([&wall, &wall, &wrong]).await;
+    let wrong_clock = WallClock::new().unwrap();
+    let mut cluster = three([&wall, &wall, &wrong_clock]).await;
     let night = ["time-rule", "set", "night", "--from", &in_hours(2), "--to", &in_hours(4), "--set", "m.max_rpm=600"];
     done(&cluster.nodes[0], &night).await;
-    wrong.set_ahead(3 * HOUR).unwrap();
+    wrong_clock.set_ahead(3 * HOUR).unwrap();
     let shown = async |cluster: &Cluster| -> Vec<(u64, Value)> {
         let (_, page) = cluster.clients[0].admin(Method::GET, "/events?last=500", None).await.unwrap();
         let events = page["events"].as_array().unwrap().iter();
@@ -181,7 +181,7 @@ async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader
         node.kill9().await.unwrap();
     }
     wall.set_ahead(5 * HOUR).unwrap();
-    wrong.set_ahead(5 * HOUR).unwrap();
+    wrong_clock.set_ahead(5 * HOUR).unwrap();
     // Check that the limit does not change during this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(rpm(&cluster.clients[0]).await, 600);

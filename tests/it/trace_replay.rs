@@ -77,10 +77,10 @@ async fn limited() -> TestApp {
 
 /// Sends each request at its scheduled time. A request reserves its input and twice the output that it will use.
 async fn replay(app: &TestApp, trace: &[Arrival]) -> Vec<Pending> {
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let mut pending = Vec::new();
     for (number, arrival) in trace.iter().enumerate() {
-        tokio::time::sleep_until(began + arrival.at).await;
+        tokio::time::sleep_until(started + arrival.at).await;
         let text = format!("{number:04}{}", "a".repeat(usize::try_from(arrival.prompt_tokens).unwrap()));
         let mut body = support::client::chat_body("m", &text, 2 * arrival.output_tokens);
         body["stream"] = Value::Bool(number % 2 == 1);
@@ -119,8 +119,8 @@ fn served(replies: &[ChatReply]) -> Vec<RequestTiming> {
     let one = |(number, reply): (usize, &ChatReply)| {
         let stamp_ms: i64 = reply.header("x-tokligence-scheduled-timestamp").parse().unwrap();
         let admitted_us = stamp_ms * 1_000 - wall_ahead_us;
-        let came_us = admitted_us - (reply.queue_wait_ms() * 1_000.0) as i64;
-        RequestTiming { priority: number % LEVELS as usize, came_us, admitted_us }
+        let arrived_us = admitted_us - (reply.queue_wait_ms() * 1_000.0) as i64;
+        RequestTiming { priority: number % LEVELS as usize, came_us: arrived_us, admitted_us }
     };
     replies.iter().enumerate().map(one).collect()
 }
@@ -194,7 +194,7 @@ async fn bench(app: &TestApp, args: &[&str]) -> Value {
         command.env_remove(name);
     }
     let output = tokio::time::timeout(PATIENCE, command.output()).await.unwrap().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {said}"))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {stderr}"))
 }

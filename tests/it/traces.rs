@@ -34,12 +34,13 @@ async fn a_request_is_one_span_with_queue_call_and_stream_child_spans() {
     let header = format!("00-{TRACE}-00f067aa0ba902b7-01");
     assert_eq!(app.client.chat_with(&body, &[("traceparent", &header)]).await.unwrap().status, 200);
     let all = spans(&hook, 4).await;
-    let of = |name: &str| all.iter().find(|span| span["name"] == name).unwrap_or_else(|| panic!("{name}: {all:?}"));
-    let request = of("request m");
-    let call = of("chat m");
+    let span_named =
+        |name: &str| all.iter().find(|span| span["name"] == name).unwrap_or_else(|| panic!("{name}: {all:?}"));
+    let request = span_named("request m");
+    let call = span_named("chat m");
     assert_eq!(request["parentSpanId"], "00f067aa0ba902b7");
-    assert_eq!([&of("queue")["parentSpanId"], &call["parentSpanId"]], [&request["spanId"]; 2]);
-    assert_eq!(of("stream")["parentSpanId"], call["spanId"]);
+    assert_eq!([&span_named("queue")["parentSpanId"], &call["parentSpanId"]], [&request["spanId"]; 2]);
+    assert_eq!(span_named("stream")["parentSpanId"], call["spanId"]);
     assert!(all.iter().all(|span| span["traceId"] == TRACE));
     let output = json!({ "key": "gen_ai.usage.output_tokens", "value": { "intValue": "7" } });
     assert!(call["attributes"].as_array().unwrap().contains(&output), "{call}");
@@ -63,15 +64,17 @@ async fn message_content_is_traced_when_enabled() {
     assert_eq!(requests.len(), 2);
     for request in requests {
         let attributes = request["attributes"].as_array().unwrap();
-        let told = |name: &str| {
-            let said =
-                attributes.iter().find(|said| said["key"] == name).unwrap_or_else(|| panic!("{name}: {request}"));
-            serde_json::from_str::<Value>(said["value"]["stringValue"].as_str().unwrap()).unwrap()
+        let attribute_value = |name: &str| {
+            let attribute = attributes
+                .iter()
+                .find(|attribute| attribute["key"] == name)
+                .unwrap_or_else(|| panic!("{name}: {request}"));
+            serde_json::from_str::<Value>(attribute["value"]["stringValue"].as_str().unwrap()).unwrap()
         };
         let text = |text: &str| json!([{ "type": "text", "content": text }]);
-        assert_eq!(told("gen_ai.input.messages"), json!([{ "role": "user", "parts": text("Hi & <bye>") }]));
-        let answer = json!([{ "role": "assistant", "parts": text("hello \"you\""), "finish_reason": "stop" }]);
-        assert_eq!(told("gen_ai.output.messages"), answer);
+        assert_eq!(attribute_value("gen_ai.input.messages"), json!([{ "role": "user", "parts": text("Hi & <bye>") }]));
+        let response = json!([{ "role": "assistant", "parts": text("hello \"you\""), "finish_reason": "stop" }]);
+        assert_eq!(attribute_value("gen_ai.output.messages"), response);
     }
 }
 

@@ -41,9 +41,9 @@ async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_
     load(&app.client, WARM).await;
     let before = app.client.metrics().await.unwrap();
     let index = applied(&app).await;
-    let began_us = support::clock::boot_us();
+    let started_us = support::clock::boot_us();
     load(&app.client, REQUESTS).await;
-    let took = support::clock::elapsed_since(began_us);
+    let took = support::clock::elapsed_since(started_us);
     let after = app.client.metrics().await.unwrap();
     let entries = applied(&app).await - index;
     let [local, direct, queued] = ["local", "direct", "queued"].map(|p| admitted(&after, p) - admitted(&before, p));

@@ -49,8 +49,8 @@ async fn an_unresponsive_target_is_reported_and_probed_serially_until_it_respond
 
     // One request probes the target for two thirds of a second, and is then served by the other target.
     let before = a.stats().requests;
-    let asked = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
-    for reply in replies(asked).await {
+    let pending = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
+    for reply in replies(pending).await {
         assert_eq!(provider(&reply), to(200, "b"));
     }
     assert_eq!(a.stats().requests - before, 1, "others were sent there, too");
@@ -81,8 +81,8 @@ async fn a_models_only_target_is_reported_but_never_disabled() {
     app.upstream.open();
     assert!(replies(busy).await.iter().all(|reply| reply.status == 200));
     assert_eq!(one_more.await.unwrap().status, 200);
-    let ran = gateway(&app.gateway, &["doctor"]).await;
-    assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
+    let output = gateway(&app.gateway, &["doctor"]).await;
+    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
 }
 
 /// Starts a server that sends the headers of a stream for each request and then nothing more. Returns its URL.
@@ -106,9 +106,9 @@ async fn only_heads() -> String {
 #[tokio::test]
 async fn a_stream_that_sends_only_headers_counts_as_unresponsive() {
     let b = Upstream::start().await;
-    let Value::Table(mut deaf) = target("a", &b, 1) else { panic!("a target is a table") };
-    deaf.insert("base_url".into(), only_heads().await.into());
-    let app = app_of(vec![Value::Table(deaf), target("b", &b, 1)], 300).start().await.unwrap();
+    let Value::Table(mut headers_only) = target("a", &b, 1) else { panic!("a target is a table") };
+    headers_only.insert("base_url".into(), only_heads().await.into());
+    let app = app_of(vec![Value::Table(headers_only), target("b", &b, 1)], 300).start().await.unwrap();
     let stream = || {
         let client = app.client.clone();
         tokio::spawn(async move { client.chat_stream(&hello()).await.unwrap() })

@@ -107,7 +107,7 @@ async fn a_request_body_larger_than_the_flow_control_window_arrives_whole() {
 
 /// Starts a gateway in front of an HTTP/2 server that resets its first `refusals` streams with REFUSED_STREAM, which nginx cannot be
 /// made to do. Also returns the number of streams that the server has received.
-async fn gateway_with_refused_streams(refusals: u32) -> (TestApp, Arc<AtomicU32>) {
+async fn gateway_with_refused_streams(rejections: u32) -> (TestApp, Arc<AtomicU32>) {
     let dir = tempfile::tempdir().unwrap();
     let files = TestCa::new().unwrap().write_for(dir.path(), "127.0.0.1").unwrap();
     let cert = CertificateDer::from_pem_file(&files.cert).unwrap();
@@ -123,7 +123,7 @@ async fn gateway_with_refused_streams(refusals: u32) -> (TestApp, Arc<AtomicU32>
         let socket = tokio_rustls::TlsAcceptor::from(Arc::new(tls)).accept(listener.accept().await.unwrap().0).await;
         let mut connection = h2::server::handshake(socket.unwrap()).await.unwrap();
         while let Some(Ok((_, mut respond))) = connection.accept().await {
-            if received.fetch_add(1, Ordering::Relaxed) < refusals {
+            if received.fetch_add(1, Ordering::Relaxed) < rejections {
                 respond.send_reset(h2::Reason::REFUSED_STREAM);
                 continue;
             }

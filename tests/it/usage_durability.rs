@@ -92,8 +92,8 @@ async fn each_acked_response_has_one_row_matching_the_ledger_despite_node_and_db
         ("/teams", json!({ "name": "core", "tokens_per_month": 1_000_000_000 })),
         ("/users", json!({ "name": "ann", "team": "core", "budget_nano_usd": 1_000_000_000_000_u64 })),
     ] {
-        let (status, made) = admin.admin(Method::POST, path, Some(&body)).await.unwrap();
-        assert_eq!(status, 201, "{made}");
+        let (status, created) = admin.admin(Method::POST, path, Some(&body)).await.unwrap();
+        assert_eq!(status, 201, "{created}");
     }
     // The leader admits each request of the first key. For the second key, nodes hold quota slices and are killed while
     // holding them.

@@ -22,11 +22,11 @@ pub(crate) async fn done(app: &TestApp, line: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-async fn fails(app: &TestApp, line: &[&str], code: i32, says: &str) {
+async fn fails(app: &TestApp, line: &[&str], code: i32, expected_text: &str) {
     let output = gateway(app, line).await;
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{line:?}: {said}");
-    assert!(said.contains(says), "{line:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{line:?}: {stderr}");
+    assert!(stderr.contains(expected_text), "{line:?}: {stderr}");
 }
 
 #[tokio::test]
@@ -90,7 +90,8 @@ async fn importing_users_from_a_file_is_all_or_nothing() {
         b"name,email,role,team,tokens_per_day\nann,ann@x.org,,,1000\nbob,ANN@x.org,,,\neve,eve@x.org,gateway_admin,,\n\
                  ,x@x.org,,,\nann,,,,\ndan,,,nowhere,5\nkim,,,,1.000\n";
     let (code, report) = import(rows).await;
-    let refused: Vec<_> = report["refused"].as_array().unwrap().iter().map(|row| (&row["line"], &row["why"])).collect();
+    let rejected: Vec<_> =
+        report["refused"].as_array().unwrap().iter().map(|row| (&row["line"], &row["why"])).collect();
     let expected = [
         (3, "A user with this email address already exists."),
         (5, "`name` is required."),
@@ -101,9 +102,9 @@ async fn importing_users_from_a_file_is_all_or_nothing() {
         ),
         (8, "tokens_per_day: \"1.000\" is ambiguous; write the number without commas or periods"),
     ];
-    assert_eq!((code, report["made"].as_u64(), refused.len()), (Some(1), Some(0), expected.len()), "{refused:?}");
-    for ((line, why), (expected_line, expected)) in refused.into_iter().zip(expected) {
-        assert!(line == expected_line && why == expected, "{line}: {why}");
+    assert_eq!((code, report["made"].as_u64(), rejected.len()), (Some(1), Some(0), expected.len()), "{rejected:?}");
+    for ((line, reason), (expected_line, expected)) in rejected.into_iter().zip(expected) {
+        assert!(line == expected_line && reason == expected, "{line}: {reason}");
     }
     assert_eq!(done(&app, &["user", "list"]).await.as_array().unwrap().len(), 0);
 

@@ -22,12 +22,12 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
     let pool = move |pool: support::Pool| pool.tokens_per_sec(RATE).burst_tokens(RATE * burst_seconds);
     let reply = Reply::tokens(USED).spread(Duration::from_secs(5), 20);
     let app = app().pool("m", pool).script(reply).start().await.unwrap();
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     let clients: Vec<_> = (0..70)
         .map(|_| {
             let client = app.client.clone();
             tokio::spawn(async move {
-                while clock::boot_us() < began_us + 30_000_000 {
+                while clock::boot_us() < started_us + 30_000_000 {
                     let mut body = sized("m", "x", MAX_TOKENS);
                     body["stream"] = true.into();
                     // A client retries when its wait ends, so demand stays above the limit.
@@ -36,8 +36,8 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
             })
         })
         .collect();
-    let from_us = began_us + 12_000_000;
-    let to_us = began_us + 30_000_000;
+    let from_us = started_us + 12_000_000;
+    let to_us = started_us + 30_000_000;
     // Run the load until the measurement window ends.
     tokio::time::sleep(Duration::from_micros(to_us.saturating_sub(clock::boot_us()))).await;
     clients.iter().for_each(tokio::task::JoinHandle::abort);

@@ -25,7 +25,7 @@ impl Socket {
         let stream = TcpStream::connect(request.uri().authority().unwrap().as_str()).await.unwrap();
         match tokio_tungstenite::client_async(request, stream).await {
             Ok((socket, _)) => Ok(Self(socket)),
-            Err(Error::Http(refusal)) => Err(refusal.status().as_u16()),
+            Err(Error::Http(rejection)) => Err(rejection.status().as_u16()),
             Err(error) => panic!("{error}"),
         }
     }
@@ -70,7 +70,7 @@ async fn each_response_is_a_request_and_continues_the_last_without_storage() {
     assert_eq!(Socket::open(&app.client.with_key("wrong"), "/v1/responses").await.err(), Some(401));
     let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
     // Counts each input text, and the assistant messages, in the provider's last request.
-    let said = || {
+    let count_sent = || {
         let messages = app.upstream.calls().pop().unwrap().json()["messages"].to_string();
         ["zero", "more", "assistant"].map(|word| messages.matches(word).count())
     };
@@ -78,13 +78,13 @@ async fn each_response_is_a_request_and_continues_the_last_without_storage() {
     assert_eq!((&warm["response"]["output"], app.upstream.stats().requests), (&json!([]), 0));
     let after = |before: &Value, store: bool| json!({"input": "more", "store": store, "previous_response_id": before["response"]["id"]});
     let first = socket.respond(after(&warm, false)).await;
-    assert_eq!(said(), [1, 1, 0]);
+    assert_eq!(count_sent(), [1, 1, 0]);
     let second = socket.respond(after(&first, true)).await;
-    assert_eq!(said(), [1, 2, 1]);
+    assert_eq!(count_sent(), [1, 2, 1]);
     // The second response is stored in the database, and the responses that follow it are not.
     let third = socket.respond(after(&second, false)).await;
     socket.respond(after(&third, false)).await;
-    assert_eq!(said(), [1, 4, 3]);
+    assert_eq!(count_sent(), [1, 4, 3]);
     let forgotten = socket.respond(after(&third, false)).await;
     assert_eq!(
         (&forgotten["status"], &forgotten["error"]["code"]),
@@ -103,8 +103,8 @@ async fn limits_reject_one_response_and_a_revoked_key_closes_the_socket() {
     let client = client_with(&app, json!({"name": "agent", "rpm": 1, "burst_requests": 1})).await;
     let mut socket = Socket::open(&client, "/v1/responses").await.unwrap();
     assert_eq!(socket.respond(json!({"input": "hi"})).await["type"], "response.completed");
-    let refused = socket.respond(json!({"input": "hi"})).await;
-    assert!(refused["status"] == 429 && refused["headers"]["retry-after"].is_string(), "{refused}");
+    let rejected = socket.respond(json!({"input": "hi"})).await;
+    assert!(rejected["status"] == 429 && rejected["headers"]["retry-after"].is_string(), "{rejected}");
     done(&app, &["key", "revoke", "agent"]).await;
     assert_eq!((socket.next().await["status"].clone(), socket.next().await["code"].clone()), (json!(401), json!(1008)));
 }
@@ -147,6 +147,6 @@ async fn an_incoming_message_counts_against_its_keys_memory_budget() {
     for socket in [&mut whole, &mut other] {
         socket.0.get_mut().write_all(&begun).await.unwrap();
     }
-    let refusal = tokio::select! { event = whole.next() => event, event = other.next() => event };
-    assert_eq!((&refusal["type"], &refusal["status"]), (&json!("error"), &json!(429)), "{refusal}");
+    let rejection = tokio::select! { event = whole.next() => event, event = other.next() => event };
+    assert_eq!((&rejection["type"], &rejection["status"]), (&json!("error"), &json!(429)), "{rejection}");
 }

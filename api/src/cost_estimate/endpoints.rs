@@ -80,15 +80,15 @@ fn price_flags_hint(kind: &EndpointKind) -> &'static str {
 /// Estimates the cost of a call. Rate limits reserve its text tokens, while quotas and budgets reserve its worst case.
 pub(super) fn estimate(
     app: &App,
-    of: (&Caller, Option<&Session>),
+    payer: (&Caller, Option<&Session>),
     measure: UsageEstimate,
     (found, model): (ResolvedModel, Arc<str>),
 ) -> Result<CostEstimate, Error> {
-    let caller = of.0;
+    let caller = payer.0;
     let names = [&*model, &found.model, &found.pool.label];
-    let (price, target_prices) = endpoint_prices(app, of, measure.kind, (&model, &found))?;
+    let (price, target_prices) = endpoint_prices(app, payer, measure.kind, (&model, &found))?;
     cap_to_request_limit(caller, measure.worst.total(), 1, 1)?;
-    let is_budgeted = caller.pass.is_none() && applicable_limits(caller, of.1, &names).iter().any(has_money_quota);
+    let is_budgeted = caller.pass.is_none() && applicable_limits(caller, payer.1, &names).iter().any(has_money_quota);
     let terms = BillingTerms {
         kind: Some(measure.kind),
         is_conservative: is_budgeted && price.covers(measure.kind),
@@ -98,7 +98,7 @@ pub(super) fn estimate(
     let in_region = price.region_percent.is_some() && super::is_regional(&found);
     let cost_nano_usd = price.bill(&Usage { in_region, ..measure.worst.clone() }, terms).nano_usd;
     let of_tokens =
-        has_hard_quota(applicable_limits(caller, of.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
+        has_hard_quota(applicable_limits(caller, payer.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
     // A model that is priced only per unit reports no tokens.
     let has_tokens = price.has_token_price() || !price.has_unit_price(measure.kind.unit);
     let holds_more = of_tokens && has_tokens && app.admission.has_release(2);

@@ -163,7 +163,7 @@ impl Estimator<'_> {
             Some(kind) => endpoints::endpoint_prices(app, (caller, session), kind, (&model, &found))?,
             None => prices(app, caller, &model, &found),
         };
-        let of_kind = measure.map(|measure| Box::new(EndpointEstimate { measure: *measure, price: price.clone() }));
+        let endpoint = measure.map(|measure| Box::new(EndpointEstimate { measure: *measure, price: price.clone() }));
         // The mix of text and audio is not known in advance, so the reservation assumes the most expensive medium.
         let price = if self.is_voice() { price.with_max_modality_price() } else { price };
         let tools = (!tools.is_empty() && !self.has_pass()).then(|| {
@@ -190,7 +190,7 @@ impl Estimator<'_> {
             own_price: None,
             worst: None,
             capped_by: is_shortened.then_some("context"),
-            of_kind,
+            of_kind: endpoint,
             is_fixed: false,
         })
     }
@@ -265,7 +265,7 @@ impl Estimator<'_> {
         let [for_minutes, for_hours] = profile.cache_write_percent();
         let model_max =
             if self.is_voice() { VOICE_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
-        let context_left = pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(self.context_tokens()));
+        let context_left = pool.context_max.map_or(u64::MAX, |maximum| maximum.saturating_sub(self.context_tokens()));
         WorstCase {
             tokens: self.reserves_extra_tokens,
             money: self.has_hard_budget,
@@ -279,8 +279,8 @@ impl Estimator<'_> {
                 Some(_) => CONTENDED_OUTPUT_TOKENS,
                 None => {
                     let usual = pool.typical_output.tokens().saturating_mul(TYPICAL_OUTPUT_FACTOR);
-                    // Stay above `FIRST`: the pool does not learn its typical output from responses with such small
-                    // caps.
+                    // Stay above `INITIAL_OUTPUT_TOKENS`: the pool does not learn its typical output from responses
+                    // with such small caps.
                     usual.clamp(2 * typical_output::INITIAL_OUTPUT_TOKENS, CONTENDED_OUTPUT_TOKENS)
                 }
             },
@@ -313,8 +313,8 @@ fn session_limits(session: Option<&Session>) -> &[TenantLimits] {
 fn contended_quotas(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
     tenants.iter().flat_map(|limits| {
         let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
-        let rooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_headroom(limits, kind)?)));
-        rooms.filter(|(_, room)| room.held > 0).map(|(kind, room)| (kind, room.free()))
+        let headrooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_headroom(limits, kind)?)));
+        headrooms.filter(|(_, headroom)| headroom.held > 0).map(|(kind, headroom)| (kind, headroom.free()))
     })
 }
 

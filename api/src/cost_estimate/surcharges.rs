@@ -8,8 +8,8 @@ use dialects::request_outline::RequestOutline;
 use gateway_config::prices::{BillingTerms, Price};
 use memchr::memmem;
 
-/// The prompt estimate counts a recording at three bytes per token. At 8 kbit/s or more and 32 tokens per second, it has at most a tenth of
-/// that in audio tokens.
+/// The prompt estimate counts a recording at three bytes per token. At 8 kbit/s or more and 32 tokens per second, it
+/// has at most a tenth of that in audio tokens.
 const ESTIMATED_TOKENS_PER_AUDIO_TOKEN: u64 = 10;
 
 /// The options of a request that raise the price of its tokens.
@@ -36,23 +36,24 @@ pub(super) struct Surcharges {
 impl Surcharges {
     /// Returns whether a request must be read even without a budget, because only the request specifies the models and
     /// options of these tools.
-    pub(super) fn affect_charge(asked: &RequestOutline, body: &[u8]) -> bool {
-        let words: &[&str] = match asked.wire {
+    pub(super) fn affect_charge(outline: &RequestOutline, body: &[u8]) -> bool {
+        let words: &[&str] = match outline.wire {
             Wire::Responses => &["image_generation", "memory_limit"],
             Wire::Anthropic => &["advisor_"],
             _ => &[],
         };
-        asked.tool_lists(body).any(|tools| words.iter().any(|word| memmem::find(tools, word.as_bytes()).is_some()))
+        outline.tool_lists(body).any(|tools| words.iter().any(|word| memmem::find(tools, word.as_bytes()).is_some()))
     }
 
-    pub(super) fn read(asked: &RequestOutline, body: &[u8]) -> Self {
+    pub(super) fn read(outline: &RequestOutline, body: &[u8]) -> Self {
         let has = |word: &str| memmem::find(body, word.as_bytes()).is_some();
-        let says =
-            |member: &str, word: &str| asked.member(body, member).is_some_and(|raw| raw.to_lowercase().contains(word));
+        let says = |member: &str, word: &str| {
+            outline.member(body, member).is_some_and(|raw| raw.to_lowercase().contains(word))
+        };
         let in_tier = |word: &str| ["service_tier", "serviceTier", "speed"].iter().any(|member| says(member, word));
         let asks_for = |modality: &str| {
             says("modalities", modality)
-                || asked.wire == Wire::Gemini && has(&format!("\"{}\"", modality.to_uppercase()))
+                || outline.wire == Wire::Gemini && has(&format!("\"{}\"", modality.to_uppercase()))
         };
         let options = TokenOptions {
             has_long_cache: has("\"1h\"") || has("\"12h\""),
@@ -61,12 +62,13 @@ impl Surcharges {
                 (false, true) => BillingTier::Priority,
                 (false, false) => BillingTier::Standard,
             },
-            in_region: asked.member(body, "inference_geo").is_some_and(|raw| !["null", "\"global\""].contains(&raw)),
-            has_audio: asked.wire != Wire::Anthropic && (has("input_audio\"") || has("\"audio/") || has("\"audio\\/")),
+            in_region: outline.member(body, "inference_geo").is_some_and(|raw| !["null", "\"global\""].contains(&raw)),
+            has_audio: outline.wire != Wire::Anthropic
+                && (has("input_audio\"") || has("\"audio/") || has("\"audio\\/")),
             asks_for_audio: asks_for("audio"),
             asks_for_images: asks_for("image"),
         };
-        Self { options, tools: provider_tools::find(asked, body), file: referenced_files::find(asked, body) }
+        Self { options, tools: provider_tools::find(outline, body), file: referenced_files::find(outline, body) }
     }
 }
 
@@ -76,8 +78,8 @@ impl TokenOptions {
         Self { in_region: self.in_region || in_region, ..self }
     }
 
-    /// Returns the most expensive way to use these tokens that the request allows. A model with a price for images or video can produce
-    /// them without being asked.
+    /// Returns the most expensive way to use these tokens that the request allows. A model with a price for images or
+    /// video can produce them without being asked.
     pub(super) fn worst_usage(self, prompt: u64, completion: u64, price: &Price, terms: BillingTerms) -> Usage {
         let audio_input = if self.has_audio { prompt / ESTIMATED_TOKENS_PER_AUDIO_TOKEN } else { 0 };
         let mut usage = Usage {

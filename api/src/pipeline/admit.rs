@@ -17,54 +17,54 @@ pub(super) async fn admit(
     mut routed: RoutedRequest,
     context: &mut RequestContext,
 ) -> Result<ReadyRequest, AdmissionDenial> {
-    let began_us = base::clock::boot_us();
-    let asking = PendingAdmission::start(app, &routed.read, context, began_us);
+    let started_us = base::clock::boot_us();
+    let pending = PendingAdmission::start(app, &routed.read, context, started_us);
     let admitted = loop {
-        let sells = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
-        let asked = match sells {
+        let may_preempt = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
+        let result = match may_preempt {
             true => Box::pin(market::admit_with_preemption(app, &mut routed, &context.called)).await,
             false if routed.read.attempts.replicas.need.is_some() => {
                 Box::pin(replicas::admit_with_pings(app, &mut routed, &context.called)).await
             }
             false => request_capacity(app, &mut routed).await,
         };
-        match asked {
+        match result {
             Ok(admitted) => break Ok(admitted),
-            Err(refusal) => {
-                if let Some(wait) = routed.read.renewal.as_ref().and_then(|renewal| renewal.retry_after(&refusal)) {
+            Err(rejection) => {
+                if let Some(wait) = routed.read.renewal.as_ref().and_then(|renewal| renewal.retry_after(&rejection)) {
                     Box::pin(tokio::time::sleep(wait)).await;
-                } else if let Err(refusal) = Box::pin(fit_into_quota(app, &mut routed, refusal)).await {
-                    break Err(refusal);
+                } else if let Err(rejection) = Box::pin(fit_into_quota(app, &mut routed, rejection)).await {
+                    break Err(rejection);
                 }
             }
         }
     };
     let decided_wall_us = base::clock::wall_us();
-    let decision = asking.finish(&routed, &admitted, decided_wall_us);
+    let decision = pending.finish(&routed, &admitted, decided_wall_us);
     let renewal = routed.read.renewal.take();
     // The first admission decided the request's turn, so a successful renewal does not replace its record.
     context.decision = context.decision.take().filter(|_| renewal.is_some() && admitted.is_ok()).or(decision);
     if let Some(trace) = &context.trace {
-        trace.record_span("queue", began_us);
+        trace.record_span("queue", started_us);
     }
     let read = &mut routed.read;
     let mut admitted = match admitted {
         Ok(admitted) => admitted,
-        Err(mut refusal) => {
-            context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(began_us));
-            context.was_queued |= matches!(refusal, Rejection::QueueTimeout { .. });
-            if let Rejection::Tenant { scope, dimension, most, .. } = &mut refusal {
+        Err(mut rejection) => {
+            context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(started_us));
+            context.was_queued |= matches!(rejection, Rejection::QueueTimeout { .. });
+            if let Rejection::Tenant { scope, dimension, most, .. } = &mut rejection {
                 app.admission.record_quota_rejection(*scope, *dimension);
                 if let Dimension::Quota(kind) = *dimension {
                     let limits = read.fit.tenants.iter().find(|limits| limits.scope == *scope);
                     *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
                 }
             }
-            if market::is_free_tier_spent(&refusal) {
-                read.attempts.mark_ineligible(&routed.chosen, refusal.into());
+            if market::is_free_tier_spent(&rejection) {
+                read.attempts.mark_ineligible(&routed.chosen, rejection.into());
                 return Err(AdmissionDenial::Here(routed.read));
             }
-            return Err(AdmissionDenial::Everywhere(Box::new(read.attempts.admission_failure(refusal.into()))));
+            return Err(AdmissionDenial::Everywhere(Box::new(read.attempts.admission_failure(rejection.into()))));
         }
     };
     context.wait += admitted.wait;
@@ -89,16 +89,16 @@ pub(super) async fn admit(
 }
 
 /// Lowers the output cap or waits when a request does not fit into a quota.
-async fn fit_into_quota(app: &App, routed: &mut RoutedRequest, refusal: Rejection) -> Result<(), Rejection> {
+async fn fit_into_quota(app: &App, routed: &mut RoutedRequest, rejection: Rejection) -> Result<(), Rejection> {
     let read = &mut routed.read;
     let Some(until) = read.renewal.as_ref().map(|renewal| renewal.until).or(read.wait_until) else {
-        return Err(refusal);
+        return Err(rejection);
     };
     let before = read.fit.cap;
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
     let tenants = read.fit.tenants.clone();
-    let asker = QuotaRequester { tenants: &tenants, session, can_wait: read.origin.is_batch() };
-    quota_shortfall::shrink_or_wait(app, asker, &mut read.fit, refusal, until).await?;
+    let requester = QuotaRequester { tenants: &tenants, session, can_wait: read.origin.is_batch() };
+    quota_shortfall::shrink_or_wait(app, requester, &mut read.fit, rejection, until).await?;
     if read.is_encoded_early() && read.fit.cap != before {
         // An error here comes up again when the request is sent.
         let _ = Box::pin(read.encode_early(&routed.chosen.target)).await;

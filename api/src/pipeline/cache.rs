@@ -20,26 +20,26 @@ use http::header::CACHE_CONTROL;
 use sha2::{Digest, Sha256};
 use store::cache_settings::TenantCacheSettings;
 
-/// Looks up the request in the cache and records the outcome for the response. `said` is the request before the
-/// firewall changed it, because the response contains the original values.
+/// Looks up the request in the cache and records the outcome for the response. `original` is the request before
+/// guardrails changed it, because the response contains the original values.
 pub(super) async fn lookup(
     app: &App,
     read: &mut ReadRequest,
-    said: (&HeaderMap, &Bytes),
+    original: (&HeaderMap, &Bytes),
     context: &mut RequestContext,
 ) {
     let terms = app.caches.for_caller(&read.caller).await;
     let names = [&*read.fit.model, &read.fit.found.model, &read.fit.found.pool.label];
     let Some(terms) = terms.filter(|terms| names.iter().any(|name| terms.models.allows(name))) else { return };
-    let outcome = match find(app, read, &terms, said, context).await {
+    let outcome = match find(app, read, &terms, original, context).await {
         Some(CacheLookup::Hit(stored, usage, cache_write_percent)) => {
             let usage = Usage { repeated_at_percent: Some(terms.price_percent), ..*usage };
             read.fit.apply_cache_hit(&usage, cache_write_percent);
             read.cache = Some(Box::new(CacheStep::Hit { stored, usage: Box::new(usage), cache_write_percent }));
             "hit"
         }
-        Some(CacheLookup::Miss(right)) => {
-            read.cache = Some(Box::new(CacheStep::Miss(CacheWriter::new(right, read.fit.found.pool.clone()))));
+        Some(CacheLookup::Miss(claim)) => {
+            read.cache = Some(Box::new(CacheStep::Miss(CacheWriter::new(claim, read.fit.found.pool.clone()))));
             "miss"
         }
         None => "bypass",
@@ -55,36 +55,37 @@ async fn find(
     (headers, body): (&HeaderMap, &Bytes),
     context: &RequestContext,
 ) -> Option<CacheLookup> {
-    let wishes = |word: &str| {
-        headers.get_all(CACHE_CONTROL).iter().any(|said| said.to_str().is_ok_and(|said| said.contains(word)))
+    let has_directive = |word: &str| {
+        headers.get_all(CACHE_CONTROL).iter().any(|value| value.to_str().is_ok_and(|value| value.contains(word)))
     };
-    let is_of_state = read
+    let is_stateful = read
         .conversation
         .as_ref()
         .is_some_and(|conversation| conversation.should_store() || conversation.previous.is_some());
     // An external guardrail may judge the same response differently later.
-    let is_judged = read.screening.as_ref().is_some_and(|rules| rules.outside.is_some());
-    if wishes("no-store") || is_of_state || is_judged {
+    let has_external_guardrail = read.screening.as_ref().is_some_and(|rules| rules.outside.is_some());
+    if has_directive("no-store") || is_stateful || has_external_guardrail {
         return None;
     }
-    let asked = read.asked.clone();
-    let around = hash_context(app, read, terms, context.firewall_version)?;
+    let outline = read.asked.clone();
+    let hasher = hash_context(app, read, terms, context.firewall_version)?;
     let name = move |body: &[u8]| {
-        uncacheable_reason(&asked, body).is_none().then(|| around.chain_update(body).finalize().into())
+        uncacheable_reason(&outline, body).is_none().then(|| hasher.chain_update(body).finalize().into())
     };
     let name = off_reactor(body, name).await.ok()??;
-    app.answers.store()?.lookup_cache(terms, name, context.arrival.id, wishes("no-cache")).await
+    app.answers.store()?.lookup_cache(terms, name, context.arrival.id, has_directive("no-cache")).await
 }
 
-/// Hashes everything except the body that the response depends on. Returns `None` if the firewall rules changed while
+/// Hashes everything except the body that the response depends on. Returns `None` if the guardrail rules changed while
 /// the request was being screened.
 fn hash_context(app: &App, read: &ReadRequest, terms: &TenantCacheSettings, screened_by: u64) -> Option<Sha256> {
-    let in_force = app.firewall.active_rules();
-    if in_force.document.as_ref().map_or(0, |document| document.number) != screened_by {
+    let active = app.firewall.active_rules();
+    if active.document.as_ref().map_or(0, |document| document.number) != screened_by {
         return None;
     }
-    let own = RuleScope::Key(read.caller.key_id);
-    let mut rules = in_force.document.iter().flat_map(|document| document.rules.rules.values());
-    let has_own_rules = rules.any(|rule| rule.modes.contains_key(&own) || rule.allow_for.contains_key(&own));
+    let key_scope = RuleScope::Key(read.caller.key_id);
+    let mut rules = active.document.iter().flat_map(|document| document.rules.rules.values());
+    let has_own_rules =
+        rules.any(|rule| rule.modes.contains_key(&key_scope) || rule.allow_for.contains_key(&key_scope));
     Some(key::hasher(read, terms, screened_by, has_own_rules))
 }

@@ -46,14 +46,14 @@ struct SentCall {
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<CallOutcome, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
-    let kept = read.checkout.take();
+    let kept_checkout = read.checkout.take();
     if recheck::is_due(&read, context) {
         // An admission that is dropped here is refunded in full.
         match Box::pin(recheck::recheck(app, &mut read, &chosen, context)).await? {
             RecheckOutcome::Send => {}
             RecheckOutcome::Renew => {
                 let routed = RoutedRequest { read, chosen };
-                let late = LateRequest { routed, expired: *admitted, checkout: kept, backoff: Duration::ZERO };
+                let late = LateRequest { routed, expired: *admitted, checkout: kept_checkout, backoff: Duration::ZERO };
                 return Ok(CallOutcome::Late(Box::new(late)));
             }
             RecheckOutcome::Reroute => return Ok(CallOutcome::Again(read)),
@@ -64,7 +64,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         return Ok(CallOutcome::Again(read));
     }
     let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(CallOutcome::Again(read)) };
-    let ConnectOutcome { checkout, has_waited } = connect(app, &mut read, &chosen, kept, context).await;
+    let ConnectOutcome { checkout, has_waited } = connect(app, &mut read, &chosen, kept_checkout, context).await;
     // An admission is valid only briefly, and may have expired while the connection was opening.
     if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_fully_valid() {
         // A target whose connections always close during the renewal would keep the request here forever.
@@ -83,11 +83,11 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
             backoff: Duration::ZERO,
         })));
     }
-    let given = match read.origin.batch_line() {
+    let batch_response = match read.origin.batch_line() {
         Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
         None => None,
     };
-    let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, given), context).await?;
+    let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, batch_response), context).await?;
     Ok(apply_verdict(app, RoutedRequest { read, chosen }, sent, context).await)
 }
 
@@ -100,36 +100,37 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
     let verdict = verdict(&facts);
     log_failure(&read, context, &outcome);
     let failed = match outcome {
-        Ok(answer) if verdict == Verdict::Deliver => {
+        Ok(upstream_response) if verdict == Verdict::Deliver => {
             read.attempts.record_response(&read.fit.found.pool, &chosen);
             terms.cache = cache_step(&mut read, &chosen);
             terms.on_line = is_on_socket(&read).then(|| socket_call_info(&read, &chosen));
-            return CallOutcome::Answered(Box::new(RunningCall { call, answer, terms }));
+            return CallOutcome::Answered(Box::new(RunningCall { call, answer: upstream_response, terms }));
         }
-        Ok(answer) => {
+        Ok(upstream_response) => {
             call.mark_not_final();
-            let refused = CallEnding::Answered { http_status: answer.status().as_u16(), usage: Usage::default() };
+            let error_ending =
+                CallEnding::Answered { http_status: upstream_response.status().as_u16(), usage: Usage::default() };
             // The supplier's pass is spent, which is not a failure of the target.
-            if let Verdict::Again(why) = verdict {
-                read.attempts.repeats.record(why);
-                call.end(refused);
+            if let Verdict::Again(reason) = verdict {
+                read.attempts.repeats.record(reason);
+                call.end(error_ending);
                 Box::pin(market::renew(app, &chosen.target)).await;
                 return CallOutcome::Again(read);
             }
             let response = if facts.key_is_refused {
                 log_rejected_key(&read, &chosen);
-                call.end(refused);
+                call.end(error_ending);
                 Err(Error::UpstreamKey)
             } else {
                 // Read the body, because the client receives it if no later attempt succeeds.
-                Box::pin(relay::relay_error(&app.client, call, answer, terms)).await
+                Box::pin(relay::relay_error(&app.client, call, upstream_response, terms)).await
             };
             FinalFailure { response, ended: Some(RequestOutcome::Refused) }
         }
         Err(FailedCall { ending, failed, .. }) => {
             call.mark_not_final();
-            if let Verdict::Again(why) = verdict {
-                return prepare_resend(RoutedRequest { read, chosen }, call, why);
+            if let Verdict::Again(reason) = verdict {
+                return prepare_resend(RoutedRequest { read, chosen }, call, reason);
             }
             call.gate().give_up_resending();
             call.end(ending);
@@ -145,11 +146,11 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
 }
 
 /// Ends a call that its target did not process, so that the request can be sent again.
-fn prepare_resend(mut routed: RoutedRequest, call: Call, why: ResendReason) -> CallOutcome {
+fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -> CallOutcome {
     let attempts = &mut routed.read.attempts;
-    let backoff = attempts.repeats.backoff(why);
-    attempts.repeats.record(why);
-    if why != ResendReason::OtherConnection {
+    let backoff = attempts.repeats.backoff(reason);
+    attempts.repeats.record(reason);
+    if reason != ResendReason::OtherConnection {
         attempts.keep_probe(&routed.chosen, call.take_probe());
     }
     let is_renewable = matches!(call.gate_status(), GateStatus::TooLate | GateStatus::Unprocessed(_));
@@ -165,12 +166,12 @@ fn prepare_resend(mut routed: RoutedRequest, call: Call, why: ResendReason) -> C
 /// key does not describe them.
 fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<CacheStep>> {
     let mut step = read.cache.take()?;
-    let fit = &read.fit;
-    if let CacheStep::Miss(keeper) = &mut *step {
-        if !Arc::ptr_eq(&keeper.pool, &fit.found.pool) || chosen.target.supplier.is_some() {
+    let estimate = &read.fit;
+    if let CacheStep::Miss(cache_writer) = &mut *step {
+        if !Arc::ptr_eq(&cache_writer.pool, &estimate.found.pool) || chosen.target.supplier.is_some() {
             return None;
         }
-        keeper.is_shortened = fit.cap.is_some() && fit.cap != read.asked.head.output_max;
+        cache_writer.is_shortened = estimate.cap.is_some() && estimate.cap != read.asked.head.output_max;
     }
     Some(step)
 }
@@ -180,16 +181,22 @@ fn is_on_socket(read: &ReadRequest) -> bool {
 }
 
 fn socket_call_info(read: &ReadRequest, chosen: &ChosenTarget) -> Box<SocketCallInfo> {
-    let fit = &read.fit;
+    let estimate = &read.fit;
     let target = chosen.target.clone();
-    let attached = endpoints::Attachments { tokens: fit.prompt_tokens, ..endpoints::Attachments::default() };
-    let asked = read.asked.head.model.as_str().into();
-    let line = RealtimeRoute { asked, found: fit.found.clone(), model: fit.model.clone(), target, attached };
+    let attached = endpoints::Attachments { tokens: estimate.prompt_tokens, ..endpoints::Attachments::default() };
+    let requested_name = read.asked.head.model.as_str().into();
+    let line = RealtimeRoute {
+        asked: requested_name,
+        found: estimate.found.clone(),
+        model: estimate.model.clone(),
+        target,
+        attached,
+    };
     Box::new(SocketCallInfo {
         line,
         body: read.body.clone(),
-        cap: fit.cap,
-        output_max: fit.worst_case_output().max(fit.cap.unwrap_or(0)),
+        cap: estimate.cap,
+        output_max: estimate.worst_case_output().max(estimate.cap.unwrap_or(0)),
     })
 }
 
@@ -223,7 +230,7 @@ async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Op
 /// Sends an admitted request and waits for the response headers.
 ///
 /// Also waits for the first token of a stream that another target could serve. If a provider's batch service has
-/// already `given` the response, the call is only recorded.
+/// already supplied `batch_response`, the call is only recorded.
 ///
 /// # Errors
 /// Returns [`Error::JournalUnavailable`] if the intent cannot be recorded, in which case the request is not sent.
@@ -232,7 +239,7 @@ async fn send(
     read: &mut ReadRequest,
     chosen: &ChosenTarget,
     (admitted, probe, checkout): (Box<AdmissionPermit>, Option<Probe>, Option<Checkout>),
-    (outgoing, given): (EncodedRequest, Option<Box<Response<Bytes>>>),
+    (outgoing, batch_response): (EncodedRequest, Option<Box<Response<Bytes>>>),
     context: &mut RequestContext,
 ) -> Result<SentCall, Error> {
     let EncodedRequest { wire, path, written, cache_write_percent } = outgoing;
@@ -253,7 +260,7 @@ async fn send(
     let mut terms = Box::new(relay_options(read, (wire, turned), context, deadline));
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
-    call_terms.decision = take_decision(context, target, &call_terms.price, given.is_some());
+    call_terms.decision = take_decision(context, target, &call_terms.price, batch_response.is_some());
     if let Some(trace) = &call_terms.trace {
         headers.insert(TRACEPARENT, trace.header());
     }
@@ -266,20 +273,20 @@ async fn send(
     if read.asked.head.stream && !read.is_array {
         context.called.set();
     }
-    let began_us = base::clock::boot_us();
-    let begins_by = first_token_deadline(app, read, chosen, &call, terms.deadline);
-    let is_here = read.is_cached() || read.origin.is_realtime() || given.is_some();
-    let mut outcome = if let Some(response) = given {
+    let started_us = base::clock::boot_us();
+    let first_token_by = first_token_deadline(app, read, chosen, &call, terms.deadline);
+    let is_here = read.is_cached() || read.origin.is_realtime() || batch_response.is_some();
+    let mut outcome = if let Some(response) = batch_response {
         call.gate().pass_responded();
         Ok(response.map(Into::into))
     } else if is_here {
         // The response is already available, or the socket's owner will request it.
         call.gate().try_pass().then(UpstreamResponse::default).ok_or(Error::UpstreamUnreachable)
     } else if read.asked.kind.is_some() {
-        Box::pin(send_to_endpoint(app, (read, chosen, checkout), (&path, headers, body), &call, begins_by)).await
+        Box::pin(send_to_endpoint(app, (read, chosen, checkout), (&path, headers, body), &call, first_token_by)).await
     } else {
         let destination = Destination { target, replica };
-        app.client.send((destination, checkout), &path, headers, body.into(), call.gate(), begins_by).await
+        app.client.send((destination, checkout), &path, headers, body.into(), call.gate(), first_token_by).await
     };
     if let (Some(replica), Err(Error::UpstreamUnreachable)) = (replica, &outcome)
         && call.gate_status() == GateStatus::NotYet
@@ -287,16 +294,16 @@ async fn send(
         app.replicas.mark_unreachable(&pool.label, replica.id);
     }
     let mut broken = None;
-    if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
-        record_provider_id(app, answer, &mut call, context);
-        app.metrics.record_first_byte(&target.name, base::clock::boot_us().saturating_sub(began_us));
-        broken = read_ahead(app, read, answer, &mut terms, &call, begins_by).await;
+    if let Some(upstream_response) = outcome.as_mut().ok().filter(|_| !is_here) {
+        record_provider_id(app, upstream_response, &mut call, context);
+        app.metrics.record_first_byte(&target.name, base::clock::boot_us().saturating_sub(started_us));
+        broken = read_ahead(app, read, upstream_response, &mut terms, &call, first_token_by).await;
     }
     upstream::record_provider_limits(&app.admission, pool, target, &outcome).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(began_us);
+    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
     context.was_sent = call.gate_status() == GateStatus::Yes;
     let outcome = match outcome {
-        Ok(answer) => broken.map_or(Ok(answer), Err),
+        Ok(upstream_response) => broken.map_or(Ok(upstream_response), Err),
         Err(error) => Err(FailedCall::without_response(error, call.gate_status())),
     };
     Ok(SentCall { call, terms, outcome })
@@ -391,21 +398,21 @@ async fn send_to_endpoint(
 }
 
 fn log_rejected_key(read: &ReadRequest, chosen: &ChosenTarget) {
-    let sentence = match chosen.target.identity() {
+    let message = match chosen.target.identity() {
         Some(_) => {
             "the cloud provider rejected the gateway's identity for this target; run `gateway model test` to \
              see its response"
         }
         None => "the provider rejected this target's API key; replace the key with `gateway model target key set`",
     };
-    tracing::error!(pool = %read.fit.found.pool.label, provider = %chosen.target.name, "{sentence}");
+    tracing::error!(pool = %read.fit.found.pool.label, provider = %chosen.target.name, "{message}");
 }
 
 /// Logs a failed call with the client's request ID and the provider's request ID.
 fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<UpstreamResponse, FailedCall>) {
     let status = match outcome {
-        Ok(answer) if answer.status().is_success() => return,
-        Ok(answer) => answer.status().as_u16(),
+        Ok(response) if response.status().is_success() => return,
+        Ok(response) => response.status().as_u16(),
         Err(FailedCall { came: UpstreamResult::Failed { status }, .. }) => status.as_u16(),
         // A call without a response is logged when the request completes.
         Err(_) => return,
@@ -430,23 +437,23 @@ fn call_facts(
     outcome: &Result<UpstreamResponse, FailedCall>,
 ) -> CallFacts {
     let is_supplier = chosen.target.supplier.is_some();
-    let is_without_credit =
-        outcome.as_ref().is_ok_and(|answer| answer.extensions().get::<upstream::OutOfCreditMarker>().is_some());
-    let (came, key_is_refused) = match outcome {
-        Ok(answer) => {
-            let status = answer.status();
-            let may_retry = answer.headers().get("x-should-retry").is_none_or(|value| value != "false");
-            let key_is_refused = !is_supplier && chosen.target.is_key_rejection(status, read.caller.key_id);
-            (UpstreamResult::Answer { status, may_retry }, key_is_refused)
+    let is_out_of_credit =
+        outcome.as_ref().is_ok_and(|response| response.extensions().get::<upstream::OutOfCreditMarker>().is_some());
+    let (result, is_key_rejected) = match outcome {
+        Ok(response) => {
+            let status = response.status();
+            let may_retry = response.headers().get("x-should-retry").is_none_or(|value| value != "false");
+            let is_key_rejected = !is_supplier && chosen.target.is_key_rejection(status, read.caller.key_id);
+            (UpstreamResult::Answer { status, may_retry }, is_key_rejected)
         }
         Err(broken) => (broken.came, false),
     };
     CallFacts {
-        came,
+        came: result,
         passed: call.gate_status(),
         is_supplier,
-        key_is_refused,
-        is_without_credit,
+        key_is_refused: is_key_rejected,
+        is_without_credit: is_out_of_credit,
         repeats: read.attempts.repeats,
     }
 }

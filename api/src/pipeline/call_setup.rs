@@ -1,5 +1,5 @@
-//! The steps around an upstream call: building the journal intent and the relay terms, and waiting for the first token
-//! or the complete response.
+//! The steps around an upstream call: building the journal intent and the relay options, and waiting for the first
+//! token or the complete response.
 
 use super::ReadRequest;
 use super::verdict::{UpstreamResult, is_retryable};
@@ -38,9 +38,9 @@ pub(super) struct FailedCall {
 }
 
 impl FailedCall {
-    /// Creates a call that failed with `error`. `passed` is the request's state at the send gate.
-    pub(super) fn without_response(error: Error, passed: GateStatus) -> Self {
-        let came = match &error {
+    /// Creates a call that failed with `error`. `gate_status` is the request's state at the send gate.
+    pub(super) fn without_response(error: Error, gate_status: GateStatus) -> Self {
+        let result = match &error {
             Error::UpstreamClosed => UpstreamResult::Closed,
             Error::UpstreamUnreachable
             | Error::UpstreamCut
@@ -50,13 +50,13 @@ impl FailedCall {
             _ => UpstreamResult::Nothing { may_be_repeated: false },
         };
         let ending = CallEnding::Unknown { by: InterruptSource::from_error(&error) };
-        let (error, ended) = match passed {
+        let (error, outcome) = match gate_status {
             GateStatus::Yes => (error, Some(RequestOutcome::Cut)),
             GateStatus::NotYet | GateStatus::Unprocessed(_) => (error, None),
             GateStatus::TooLate => (Error::NodeOverloaded, None),
             GateStatus::Barred => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
         };
-        Self { came, ending, failed: FinalFailure { response: Err(error), ended } }
+        Self { came: result, ending, failed: FinalFailure { response: Err(error), ended: outcome } }
     }
 }
 
@@ -79,25 +79,30 @@ pub(super) fn first_token_deadline(
 
 /// Waits for the first token of a stream.
 ///
-/// Returns a failed call if the stream fails before the first token, or if nothing arrives by `begins_by` and that time
-/// is earlier than the overall deadline.
+/// Returns a failed call if the stream fails before the first token, or if nothing arrives by `first_token_by` and that
+/// time is earlier than the overall deadline.
 pub(super) async fn await_first_token(
     app: &App,
-    answer: &mut UpstreamResponse,
+    upstream_response: &mut UpstreamResponse,
     terms: &mut RelayOptions,
-    begins_by: Instant,
+    first_token_by: Instant,
 ) -> Option<FailedCall> {
-    // The client receives pings while waiting, unless it requested a JSON array (`early.rs`).
+    // The client receives pings while waiting, unless it requested a JSON array (`stream_keepalive.rs`).
     let silence_max = if terms.meta.is_array { app.client.ping_after } else { app.client.idle_max };
-    let until = begins_by.min(Instant::now() + silence_max);
-    let first =
-        relay::read_until_content(&app.client, (terms.upstream, terms.kind.is_some()), answer.body_mut(), until).await;
-    let http_status = answer.status().as_u16();
-    let broken = |ending, response, ended| {
-        let failed = FinalFailure { response, ended: Some(ended) };
+    let until = first_token_by.min(Instant::now() + silence_max);
+    let first = relay::read_until_content(
+        &app.client,
+        (terms.upstream, terms.kind.is_some()),
+        upstream_response.body_mut(),
+        until,
+    )
+    .await;
+    let http_status = upstream_response.status().as_u16();
+    let broken = |ending, response, outcome| {
+        let failed = FinalFailure { response, ended: Some(outcome) };
         Some(FailedCall { came: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY }, ending, failed })
     };
-    let is_late = begins_by < terms.deadline && first.chunks.is_empty() && Instant::now() >= begins_by;
+    let is_late = first_token_by < terms.deadline && first.chunks.is_empty() && Instant::now() >= first_token_by;
     if first.is_cut || is_late {
         let usage = Usage { prompt: terms.meta.prompt_tokens, ..Usage::default() };
         let error = if is_late { Error::UpstreamTimeout } else { Error::UpstreamCut };
@@ -122,11 +127,11 @@ pub(super) async fn await_first_token(
 /// been sent to the client yet.
 pub(super) async fn buffer_response(
     app: &App,
-    answer: &mut UpstreamResponse,
+    upstream_response: &mut UpstreamResponse,
     terms: &RelayOptions,
     call: &Call,
 ) -> Option<FailedCall> {
-    let body = std::mem::take(answer.body_mut());
+    let body = std::mem::take(upstream_response.body_mut());
     let whole = match relay::collect(&app.client, body, terms.deadline, app.client.first_byte_max).await {
         Ok(whole) => whole,
         Err(error) => return Some(FailedCall::without_response(error, GateStatus::Yes)),
@@ -135,7 +140,7 @@ pub(super) async fn buffer_response(
     let (client, upstream) =
         terms.kind.map_or((terms.client, terms.upstream), |_| (Wire::Embeddings, Wire::Embeddings));
     let Some(FailedResponse { failure, usage }) = dialects::detect_failed_response(client, upstream, &whole) else {
-        *answer.body_mut() = whole.into();
+        *upstream_response.body_mut() = whole.into();
         return None;
     };
     let status = StatusCode::from_u16(failure.status).ok().filter(|status| !status.is_success());
@@ -159,31 +164,35 @@ pub(super) fn call_terms(
     context: &RequestContext,
 ) -> CallTerms {
     let head = &read.asked.head;
-    let fit = &read.fit;
-    let of_choices = |cap: u64| cap.saturating_mul(head.choices).saturating_add(fit.prompt_tokens);
+    let estimate = &read.fit;
+    let of_choices = |cap: u64| cap.saturating_mul(head.choices).saturating_add(estimate.prompt_tokens);
     let is_screened = read.screening.is_some() || !context.findings.is_empty();
     let findings = || CallFindings::new(context.findings.clone(), app.firewall_counts.clone(), read.caller.team);
     let target = &chosen.target;
-    let of_target = fit.target_prices.for_target(&chosen.target);
-    let price = of_target.or(fit.of_kind.as_ref().map(|of| &of.price)).unwrap_or(&fit.price);
+    let target_price = estimate.target_prices.for_target(&chosen.target);
+    let price = target_price.or(estimate.of_kind.as_ref().map(|endpoint| &endpoint.price)).unwrap_or(&estimate.price);
     let is_priced =
         read.asked.kind.filter(|kind| !kind.is_like_chat()).map_or(price.is_known(), |kind| price.covers(kind));
     CallTerms {
         streamed: head.stream,
-        prompt_tokens: fit.prompt_tokens,
-        used_max: fit.cap.map_or(UNCAPPED_MAX, of_choices),
+        prompt_tokens: estimate.prompt_tokens,
+        used_max: estimate.cap.map_or(UNCAPPED_MAX, of_choices),
         price: price.clone(),
-        tools: fit.tools.clone(),
-        is_conservative: fit.is_budgeted && is_priced && !price.is_free() && context.deal.is_none(),
+        tools: estimate.tools.clone(),
+        is_conservative: estimate.is_budgeted && is_priced && !price.is_free() && context.deal.is_none(),
         kind: read.asked.kind,
-        measure: fit.of_kind.as_ref().filter(|of| of.measure.kind.cap.is_none()).map(|of| Box::new(of.measure.clone())),
+        measure: estimate
+            .of_kind
+            .as_ref()
+            .filter(|endpoint| endpoint.measure.kind.cap.is_none())
+            .map(|endpoint| Box::new(endpoint.measure.clone())),
         used: None,
-        in_region: price.region_percent.is_some() && target.is_regional(&fit.found.model),
+        in_region: price.region_percent.is_some() && target.is_regional(&estimate.found.model),
         cache_write_percent,
         cached_percent: (app.admission.waits_for_providers() && !read.is_cached())
             .then_some(chosen.target.cached_percent),
-        worst_nano_usd: read.session.as_ref().map(|_| fit.spend.cost_nano_usd),
-        learns: fit.usage_learner(head.choices),
+        worst_nano_usd: read.session.as_ref().map(|_| estimate.spend.cost_nano_usd),
+        learns: estimate.usage_learner(head.choices),
         trial: chosen.trial.clone(),
         findings: is_screened.then(|| Box::new(findings())),
         trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.asked.operation())),
@@ -195,7 +204,7 @@ pub(super) fn call_terms(
 
 pub(super) fn relay_options(
     read: &ReadRequest,
-    (upstream, turned): (Wire, Rewrites),
+    (upstream, rewrites): (Wire, Rewrites),
     context: &RequestContext,
     deadline: Instant,
 ) -> RelayOptions {
@@ -217,7 +226,7 @@ pub(super) fn relay_options(
         id,
         client: read.asked.wire,
         upstream,
-        turned,
+        turned: rewrites,
         usage_injected: read.asked.wire == Wire::Chat && head.stream && !head.wants_usage,
         conversation: read.conversation.clone(),
         is_base64,

@@ -1,7 +1,9 @@
-//! Gets the upstream connection for an admitted request, and renews the admission if that took too long (decision 0050).
+//! Gets the upstream connection for an admitted request, and renews the admission if that took too long (decision
+//! 0050).
 //!
-//! An admission is valid for 100 ms, and opening a connection can take much longer. The request therefore keeps the connection and
-//! exchanges its admission for a new one, ahead of the queue. It is not routed again, so this uses no retry.
+//! An admission is valid for 100 ms, and opening a connection can take much longer. The request therefore keeps the
+//! connection and exchanges its admission for a new one, ahead of the queue. It is not routed again, so this uses no
+//! retry.
 
 use super::admit::admit;
 use super::{AdmissionDenial, ReadRequest, ReadyRequest, RoutedRequest, decision_record};
@@ -18,15 +20,17 @@ use std::time::Duration;
 use store::usage::decisions::Decision;
 use tokio::time::Instant;
 
-/// The time for which a request keeps its connection while it waits for a renewal. After that the connection returns to the pool, still open, so
-/// that queued requests do not each hold one. A renewal takes 2.5 round trips to the leader at most, which is far less.
+/// The time for which a request keeps its connection while it waits for a renewal. After that the connection returns to
+/// the pool, still open, so that queued requests do not each hold one. A renewal takes 2.5 round trips to the leader at
+/// most, which is far less.
 const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// The least time that a renewal may wait. The expired admission may not be refunded in full, and a rate limit takes up to a minute to
-/// refill for the largest request that it admits.
+/// The minimum time that a renewal is allowed to wait. The expired admission may not be refunded in full, and a rate
+/// limit takes up to a minute to refill for the largest request that it admits.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 
-/// The pause between tries of a renewal while the caller's concurrency limit is in use. It is a polling interval, not a deadline.
+/// The pause between tries of a renewal while the caller's concurrency limit is in use. It is a polling interval, not a
+/// deadline.
 const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 
 /// A request that was admitted but not processed by its target.
@@ -50,10 +54,10 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// Returns the wait before another try, if `refusal` is a rate or concurrency limit of the caller. The caller was within its limits
-    /// when the request was first admitted, so the request waits instead of being rejected.
-    pub(super) fn retry_after(&self, refusal: &Rejection) -> Option<Duration> {
-        let wait = match refusal {
+    /// Returns the wait before another try, if `rejection` is a rate or concurrency limit of the caller. The caller was
+    /// within its limits when the request was first admitted, so the request waits instead of being rejected.
+    pub(super) fn retry_after(&self, rejection: &Rejection) -> Option<Duration> {
+        let wait = match rejection {
             Rejection::Tenant { dimension: Dimension::Quota(_), .. } => return None,
             Rejection::Tenant { dimension: Dimension::Concurrent, .. } => CONCURRENCY_POLL,
             Rejection::Tenant { retry_after, .. } => *retry_after,
@@ -71,7 +75,8 @@ fn needs_connection(read: &ReadRequest) -> bool {
     !is_websocket && !read.is_cached() && !read.uses_batch_service()
 }
 
-/// Opens a connection before admission, if none is free and renewing this request's admission would waste much of a rate limit.
+/// Opens a connection before admission, if none is free and renewing this request's admission would waste much of a
+/// rate limit.
 pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
     let destination = Destination { target: &chosen.target, replica: None };
     // Admission chooses the replica, so its address is not known yet.
@@ -95,7 +100,7 @@ pub(super) struct ConnectOutcome {
     pub(super) has_waited: bool,
 }
 
-/// Gets the request's connection if it needs one, preferably the one that it `kept`.
+/// Gets the request's connection if it needs one, preferably `kept`, the connection from before a renewal.
 pub(super) async fn connect(
     app: &App,
     read: &mut ReadRequest,

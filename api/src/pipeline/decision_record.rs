@@ -30,21 +30,21 @@ pub(super) struct PendingAdmission<'a> {
 }
 
 impl<'a> PendingAdmission<'a> {
-    pub(super) fn start(app: &'a App, read: &ReadRequest, context: &RequestContext, began_us: u64) -> Self {
-        let decision = app.writes_decisions(began_us).then(|| {
-            let fit = &read.fit;
+    pub(super) fn start(app: &'a App, read: &ReadRequest, context: &RequestContext, started_us: u64) -> Self {
+        let decision = app.writes_decisions(started_us).then(|| {
+            let estimate = &read.fit;
             let caller = &read.caller;
             let terms = DecisionParams {
-                model: Some(fit.model.clone()),
+                model: Some(estimate.model.clone()),
                 pool: Some(match read.uses_batch_service() {
-                    true => Admission::service_pool(&fit.found.pool.label),
-                    false => fit.found.pool.label.clone(),
+                    true => Admission::service_pool(&estimate.found.pool.label),
+                    false => estimate.found.pool.label.clone(),
                 }),
                 target: None,
                 priority: read.priority.0,
                 chose_priority: read.priority != app.timed_priorities.for_caller(caller).unwrap_or(caller.priority),
                 wait_ms_max: micros(read.max_wait) / 1_000,
-                price: price(&fit.price),
+                price: price(&estimate.price),
             };
             Box::new(Decision {
                 head: Head { who: caller_ids(caller), terms, limit: None, refusal: None },
@@ -55,7 +55,7 @@ impl<'a> PendingAdmission<'a> {
                 facts: DecisionDetails { size: Some(size(app, read)), wait: Wait::default(), end: AttemptEnd::Left },
             })
         });
-        Self { app, began_us, decision }
+        Self { app, began_us: started_us, decision }
     }
 
     /// Returns the decision that was made at wall-clock time `wall_us`. The outcome of the call is added later.
@@ -79,27 +79,28 @@ impl<'a> PendingAdmission<'a> {
             [routed.read.fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
         };
         let round_us_max = UNQUEUED_US_MAX + micros(admission.decision_time());
-        let mut for_what = WaitCause::Leader;
+        let mut cause = WaitCause::Leader;
         let mut position = 0;
         match outcome {
             Ok(admitted) if admitted.path == AdmissionPath::Queued => {
-                (for_what, position) = (WaitCause::Capacity, admitted.queue_position.unwrap_or(0));
+                (cause, position) = (WaitCause::Capacity, admitted.queue_position.unwrap_or(0));
                 decision.head.limit = admission.binding_pool_limit(&pools(), None).map(Box::new);
             }
             // Time spent waiting for a quota is not part of the last admission's wait time.
-            Ok(admitted) if us > micros(admitted.wait) + round_us_max => for_what = WaitCause::Capacity,
+            Ok(admitted) if us > micros(admitted.wait) + round_us_max => cause = WaitCause::Capacity,
             Ok(_) => {}
-            Err(refusal) => {
-                if us > round_us_max || matches!(refusal, Rejection::QueueTimeout { .. }) {
-                    for_what = WaitCause::Capacity;
+            Err(rejection) => {
+                if us > round_us_max || matches!(rejection, Rejection::QueueTimeout { .. }) {
+                    cause = WaitCause::Capacity;
                 }
-                if let Some((limit, stood)) = admission.limit_for_rejection(refusal, &pools(), &routed.read.fit.tenants)
+                if let Some((limit, details)) =
+                    admission.limit_for_rejection(rejection, &pools(), &routed.read.fit.tenants)
                 {
-                    (decision.head.limit, decision.facts.end) = (Some(Box::new(limit)), AttemptEnd::Refused(stood));
+                    (decision.head.limit, decision.facts.end) = (Some(Box::new(limit)), AttemptEnd::Refused(details));
                 }
             }
         }
-        (decision.at_us, decision.facts.wait) = (wall_us.saturating_sub(us), Wait { for_what, us, position });
+        (decision.at_us, decision.facts.wait) = (wall_us.saturating_sub(us), Wait { for_what: cause, us, position });
         Some(decision)
     }
 }
@@ -126,14 +127,14 @@ pub(super) fn spend(app: &App, read: &ReadRequest) -> Spend {
 }
 
 fn size(app: &App, read: &ReadRequest) -> RequestSize {
-    let fit = &read.fit;
-    let least = fit.cap_with_reasoning(typical_output::INITIAL_OUTPUT_TOKENS);
+    let estimate = &read.fit;
+    let minimum = estimate.cap_with_reasoning(typical_output::INITIAL_OUTPUT_TOKENS);
     RequestSize {
-        prompt_tokens: fit.prompt_tokens,
+        prompt_tokens: estimate.prompt_tokens,
         reserved: spend(app, read).into(),
-        expected_nano_usd: fit.expected_spend().cost_nano_usd,
-        least_tokens: fit.quota_needed(QuotaWindow::Day.tokens(), least),
-        least_nano_usd: fit.quota_needed(QuotaWindow::Day.budget(), least),
+        expected_nano_usd: estimate.expected_spend().cost_nano_usd,
+        least_tokens: estimate.quota_needed(QuotaWindow::Day.tokens(), minimum),
+        least_nano_usd: estimate.quota_needed(QuotaWindow::Day.budget(), minimum),
     }
 }
 
@@ -144,8 +145,11 @@ pub(super) fn price(price: &Price) -> Option<[u64; 2]> {
 
 /// Returns the input and output prices for the decision record of a line that a provider's batch service served.
 pub(super) fn batch_service_price(price: &Price) -> Option<[u64; 2]> {
-    let of = |(prompt, completion)| Usage { prompt, completion, billed_as: BillingTier::Batch, ..Usage::default() };
-    price.is_known().then(|| [(1_000, 0), (0, 1_000)].map(|tokens| price.charge(&of(tokens), [100; 2]).cost_nano_usd))
+    let batch_usage =
+        |(prompt, completion)| Usage { prompt, completion, billed_as: BillingTier::Batch, ..Usage::default() };
+    price
+        .is_known()
+        .then(|| [(1_000, 0), (0, 1_000)].map(|tokens| price.charge(&batch_usage(tokens), [100; 2]).cost_nano_usd))
 }
 
 fn micros(span: Duration) -> u64 {

@@ -17,7 +17,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum time that one of our own requests waits before a buyer's request is interrupted. The measured time of a decision by the leader is added.
+/// The maximum time that one of our own requests waits before a buyer's request is interrupted. The measured time of a
+/// decision by the leader is added.
 const PREEMPT_AFTER: Duration = Duration::from_millis(200);
 
 /// Finds a supplier for a request that was routed to a marketplace target.
@@ -25,24 +26,24 @@ pub(super) async fn find_supplier(app: &App, read: &ReadRequest, target: &Target
     let model = &target.upstream_model(&read.fit.found.model);
     let found = app.marketplace.suppliers(model, &read.caller).await?;
     let is_open = |target: &Target| {
-        let standing = app.routing_policy.circuits.status(&target.name);
-        !read.attempts.has_tried(&target.name) && !matches!(standing, CircuitStatus::Open(_))
+        let circuit_status = app.routing_policy.circuits.status(&target.name);
+        !read.attempts.has_tried(&target.name) && !matches!(circuit_status, CircuitStatus::Open(_))
     };
     let next = found.iter().find(|target| is_open(target)).cloned();
     next.ok_or_else(|| {
-        let why = if found.is_empty() {
+        let reason = if found.is_empty() {
             "no supplier offers this model within your price limit and region"
         } else {
             "every supplier that offers this model has failed"
         };
-        Error::NoSupplier { why: why.to_owned() }
+        Error::NoSupplier { why: reason.to_owned() }
     })
 }
 
 /// Returns whether the rejection means that today's free tier for suppliers is exhausted. The model's other targets may
 /// still serve the request.
-pub(super) fn is_free_tier_spent(refusal: &Rejection) -> bool {
-    matches!(refusal, Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. } if *scope == FREE_TIER)
+pub(super) fn is_free_tier_spent(rejection: &Rejection) -> bool {
+    matches!(rejection, Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. } if *scope == FREE_TIER)
 }
 
 /// Returns the pass headers and the deal for a call to a supplier.
@@ -73,12 +74,12 @@ pub(super) async fn admit_with_preemption(
     called: &CalledFlag,
 ) -> Result<Box<AdmissionPermit>, Rejection> {
     let pool = routed.read.fit.found.pool.label.clone();
-    let mut asking = pin!(admit_with_pings(app, routed, called));
-    match tokio::time::timeout(PREEMPT_AFTER + app.admission.decision_time(), &mut asking).await {
+    let mut pending = pin!(admit_with_pings(app, routed, called));
+    match tokio::time::timeout(PREEMPT_AFTER + app.admission.decision_time(), &mut pending).await {
         Ok(done) => done,
         Err(_) => {
             tokio::spawn(app.marketplace.clone().preempt(pool.to_string()));
-            asking.await
+            pending.await
         }
     }
 }

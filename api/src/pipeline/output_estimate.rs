@@ -1,20 +1,21 @@
-//! Lowers the gateway's own output estimate for a request without `max_tokens` when a token rate limit could never admit that estimate.
+//! Lowers the gateway's own output estimate for a request without `max_tokens` when a token rate limit could never
+//! admit that estimate.
 //!
-//! The response is not capped. As for every request, output beyond the reservation is charged when the request ends, and later requests wait
-//! until the rate has paid for it. Quotas and budgets reserve the same amounts as before.
+//! The response is not capped. As for every request, output beyond the reservation is charged when the request ends,
+//! and later requests wait until the rate has paid for it. Quotas and budgets reserve the same amounts as before.
 
 use super::RoutedRequest;
 use engine::admission::{LimitOwner, Oversize, Rejection};
 use engine::app::App;
 use ledger::model::{BucketLimit, Dimension, Spend};
 
-/// A lowered estimate is at most the limit divided by this. With the whole limit, each request would need a full bucket, and a caller could not
-/// send two short requests in a row.
+/// A lowered estimate is at most the limit divided by this. With the whole limit, each request would need a full
+/// bucket, and a caller could not send two short requests in a row.
 const LIMIT_DIVISOR: u64 = 8;
 
 /// Returns a smaller reservation to try, or `None` if the rejection is not caused by the estimate.
-pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, refusal: &Rejection) -> Option<Spend> {
-    let Rejection::NeverFits { dimension, most, of, .. } = *refusal else { return None };
+pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, rejection: &Rejection) -> Option<Spend> {
+    let Rejection::NeverFits { dimension, most, of, .. } = *rejection else { return None };
     if routed.read.asked.head.output_max.is_some() {
         return None;
     }
@@ -22,15 +23,15 @@ pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, re
 }
 
 /// Adds the request's size and the per-minute limit to a rejection by a token rate limit that can never admit it.
-pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, refusal: Rejection) -> Rejection {
-    let Rejection::NeverFits { dimension, most, of, .. } = refusal else { return refusal };
+pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, rejection: Rejection) -> Rejection {
+    let Rejection::NeverFits { dimension, most, of, .. } = rejection else { return rejection };
     let input = spend.tokens.saturating_sub(spend.output_tokens);
     let (input, output) = match dimension {
         // Without `max_tokens`, the output estimate is lowered as needed, so only the input can be too large.
         Dimension::Tokens if routed.read.asked.head.output_max.is_some() => (input, spend.output_tokens),
         Dimension::Tokens | Dimension::InputTokens => (input, 0),
         Dimension::OutputTokens => (0, spend.output_tokens),
-        _ => return refusal,
+        _ => return rejection,
     };
     // The limit may have changed since the request read it.
     let limit =
@@ -40,27 +41,29 @@ pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend,
     Rejection::NeverFits { dimension, most, of, oversize }
 }
 
-/// Returns the owner's rate limit from memory. For a model, this is the limit of the model or of its target, whichever has the smaller burst.
-fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, of: LimitOwner) -> Option<BucketLimit> {
-    let fit = &routed.read.fit;
+/// Returns the owner's rate limit from memory. For a model, this is the limit of the model or of its target, whichever
+/// has the smaller burst.
+fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: LimitOwner) -> Option<BucketLimit> {
+    let estimate = &routed.read.fit;
     let rate = Dimension::RATES.iter().position(|rate| *rate == dimension)?;
-    match of {
-        LimitOwner::Caller(scope) => fit.tenants.iter().find(|limits| limits.scope == scope)?.rates()[rate],
+    match owner {
+        LimitOwner::Caller(scope) => estimate.tenants.iter().find(|limits| limits.scope == scope)?.rates()[rate],
         LimitOwner::Model | LimitOwner::UncheckedKeys => {
-            let pools = [fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
+            let pools = [estimate.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
             pools.filter_map(|pool| app.board.limits(&pool)?.rates()[rate]).min_by_key(|limit| limit.burst)
         }
     }
 }
 
-/// Lowers the output tokens to a part of `most`. They also stay within the burst, because a reservation above the burst is hardly refunded.
-fn fit_into(spend: Spend, dimension: Dimension, most: u64, burst: u64) -> Option<Spend> {
+/// Lowers the output tokens to a part of `limit`. They also stay within the burst, because a reservation above the
+/// burst is hardly refunded.
+fn fit_into(spend: Spend, dimension: Dimension, limit: u64, burst: u64) -> Option<Spend> {
     let input = match dimension {
         Dimension::Tokens => spend.tokens.saturating_sub(spend.output_tokens),
         Dimension::OutputTokens => 0,
         _ => return None,
     };
-    let output = burst.saturating_sub(input).min(most / LIMIT_DIVISOR).max(1).min(most.checked_sub(input)?);
+    let output = burst.saturating_sub(input).min(limit / LIMIT_DIVISOR).max(1).min(limit.checked_sub(input)?);
     let freed = spend.output_tokens.checked_sub(output).filter(|freed| *freed > 0)?;
     Some(Spend {
         tokens: spend.tokens.saturating_sub(freed),

@@ -1,5 +1,6 @@
-//! Applies policy to a request for the model that will receive it. Every model that a request moves to gets its body from here, always
-//! derived from the client's original, so a fallback or a larger model cannot receive text that its own rules block.
+//! Applies policy to a request for the model that will receive it. Every model that a request moves to gets its body
+//! from here, always derived from the client's original, so a fallback or a larger model cannot receive text that its
+//! own rules block.
 
 use super::{ReadRequest, attachments};
 use crate::cost_estimate::{CostEstimate, estimate_cost};
@@ -23,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// The most models that the tools of one request may name. Each is compared with every configured model.
+/// The maximum number of models that the tools of one request may name. Each is compared with every configured model.
 const TOOL_MODELS_MAX: usize = 8;
 
 /// A request before any policy has changed it.
@@ -62,7 +63,7 @@ impl AppliedPolicy {
     ///
     /// # Errors
     /// Returns [`Error::ModelNotAllowed`] if a tool specifies a model that the caller may not use, and
-    /// [`Error::RulesUnavailable`] if the firewall rules are unavailable.
+    /// [`Error::RulesUnavailable`] if the guardrail rules are unavailable.
     pub(super) async fn current(
         app: &App,
         caller: &Caller,
@@ -90,7 +91,7 @@ impl AppliedPolicy {
     /// Applies the policy to the client's original request.
     ///
     /// # Errors
-    /// Returns [`Error::Rule`] if a firewall rule blocks the request.
+    /// Returns [`Error::Rule`] if a guardrail rule blocks the request.
     pub(super) async fn apply(
         self,
         app: &App,
@@ -98,19 +99,20 @@ impl AppliedPolicy {
         original: &OriginalRequest,
         context: &mut RequestContext,
     ) -> Result<ScreenedRequest, Error> {
-        let (asked, body) = match original.asked.has_extra_model_fields {
+        let (outline, body) = match original.asked.has_extra_model_fields {
             true => Box::pin(omit_overrides(app, caller, original, self.omits_routing, context)).await?,
             false => (original.asked.clone(), original.body.clone()),
         };
         let rules = (caller, tokenizer, self.screen.clone());
-        let (asked, body, screening) =
-            request_rules::screen_request(app, &original.route, rules, asked, body, context).await?;
-        Ok(ScreenedRequest { asked, body, screening, policy: self })
+        let (outline, body, screening) =
+            request_rules::screen_request(app, &original.route, rules, outline, body, context).await?;
+        Ok(ScreenedRequest { asked: outline, body, screening, policy: self })
     }
 }
 
 impl ScreenedRequest {
-    /// Prepares the request for the model `found`, which was looked up by `name`. It is screened again only if the policy differs.
+    /// Prepares the request for the model `found`, which was looked up by `name`. It is screened again only if the
+    /// policy differs.
     async fn move_to(
         self,
         app: &App,
@@ -141,18 +143,18 @@ impl ScreenedRequest {
         loop {
             let pool = found.pool.clone();
             let body = (&self.body, attached);
-            let fit = estimate_cost(app, (caller, session), &self.asked, body, found, model.clone()).await?;
-            if Arc::ptr_eq(&fit.found.pool, &pool) {
-                return Ok((self, fit));
+            let estimate = estimate_cost(app, (caller, session), &self.asked, body, found, model.clone()).await?;
+            if Arc::ptr_eq(&estimate.found.pool, &pool) {
+                return Ok((self, estimate));
             }
             let before = self.asked.clone();
-            let larger = (fit.found.model.clone(), &fit.found);
+            let larger = (estimate.found.model.clone(), &estimate.found);
             self = Box::pin(self.move_to(app, caller, original, larger, context)).await?;
             if Arc::ptr_eq(&before, &self.asked) {
-                return Ok((self, fit));
+                return Ok((self, estimate));
             }
             // Redaction changed the number of tokens.
-            found = fit.found;
+            found = estimate.found;
         }
     }
 }
@@ -179,22 +181,22 @@ impl ReadRequest {
         let screened = current.move_to(app, &self.caller, &self.original, (name, &found), context).await?;
         let payer = (&self.caller, self.session.as_deref());
         let request = (&self.original, attachments(self.upload.as_deref(), &self.origin));
-        let (screened, fit) = screened.estimate(app, payer, request, (model, found), context).await?;
+        let (screened, estimate) = screened.estimate(app, payer, request, (model, found), context).await?;
         if !Arc::ptr_eq(&screened.asked, &self.asked) {
             self.ahead = PreparedRequest::default();
         }
-        context.pool = Some(fit.found.pool.label.clone());
+        context.pool = Some(estimate.found.pool.label.clone());
         ScreenedRequest { asked: self.asked, body: self.body, screening: self.screening, policy: self.policy } =
             screened;
-        self.fit = fit;
+        self.fit = estimate;
         Ok(())
     }
 }
 
 /// Checks the models that the request's tools name, and returns them.
 async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalRequest) -> Result<Vec<ModelNames>, Error> {
-    let asked = original.asked.clone();
-    let named = move |body: &[u8]| asked.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
+    let outline = original.asked.clone();
+    let named = move |body: &[u8]| outline.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
     let names = scan_off_reactor(&original.body, named).await?;
     if names.len() > TOOL_MODELS_MAX {
         let message = format!(
@@ -227,6 +229,6 @@ async fn omit_overrides(
     }
     let body = app.bodies.memory.track_body(caller.key_id, body.into())?;
     let route = original.route.clone();
-    let asked = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
-    Ok((Arc::new(asked), body))
+    let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
+    Ok((Arc::new(outline), body))
 }

@@ -46,18 +46,18 @@ pub(super) async fn read(
     };
     let (body, conversation) =
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
-    let (asked, body) = parse(&route, &headers, &body, context).await?;
-    request_rules::check(app, &asked, &body, context).await?;
-    let priority = choose_priority(app, &origin, &caller, &headers, &asked)?;
+    let (outline, body) = parse(&route, &headers, &body, context).await?;
+    request_rules::check(app, &outline, &body, context).await?;
+    let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
 
-    let model: Arc<str> = asked.head.model.as_str().into();
+    let model: Arc<str> = outline.head.model.as_str().into();
     let Resolution { name, requested, found, receiver } = resolve_model(app, &origin, &caller, &model).await?;
     context.pool = Some(found.pool.label.clone());
     context.model = Some(model.clone());
     let unscreened_body = keep_for_cache(app, &origin, &caller, &body, context);
-    let transcribers = check_transcribers(app, &caller, &asked)?;
-    let original = OriginalRequest { route, asked, body, name, requested, transcribers };
+    let transcribers = check_transcribers(app, &caller, &outline)?;
+    let original = OriginalRequest { route, asked: outline, body, name, requested, transcribers };
     let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
     let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
     trace_content(context, &screened);
@@ -67,16 +67,16 @@ pub(super) async fn read(
     context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let payer = (&caller, session.as_deref());
     let request = (&original, attachments(upload.as_deref(), &origin));
-    let (ScreenedRequest { asked, body, screening, policy }, fit) =
+    let (ScreenedRequest { asked: outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
-    context.pool = Some(fit.found.pool.label.clone());
-    if fit.found.pool.replicas.is_some() && !app.replicas.has_ready(&fit.found.pool.label, &[]) {
+    context.pool = Some(estimate.found.pool.label.clone());
+    if estimate.found.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.found.pool.label, &[]) {
         // A replica must start first, so a request that sets no wait time gets the maximum.
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
     }
 
     let forwarded =
-        upstream::forwardable_headers(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
+        upstream::forwardable_headers(&headers, outline.wire.family(), &app.pools.client_headers(), &app.held_back);
     let mut read = Box::new(ReadRequest {
         origin,
         caller,
@@ -87,12 +87,12 @@ pub(super) async fn read(
         session,
         headers: forwarded,
         body,
-        asked,
+        asked: outline,
         conversation,
         priority,
         max_wait,
         wait_until: None,
-        fit,
+        fit: estimate,
         attempts: Attempts::default(),
         ahead: PreparedRequest::default(),
         parsing: parsing.into_cost(),
@@ -185,7 +185,7 @@ struct Resolution {
     requested: ResolvedModel,
     /// The model that receives the request.
     found: ResolvedModel,
-    /// The names under which policy applies to `found`.
+    /// The names under which policy applies to `resolved`.
     receiver: ModelNames,
 }
 

@@ -1,5 +1,5 @@
-//! Checks policy again when a request that has waited is about to be sent. In the meantime, its key may have been revoked, or its team's
-//! models, regions, limits or firewall rules may have changed.
+//! Checks policy again when a request that has waited is about to be sent. In the meantime, its key may have been
+//! revoked, or its team's models, regions, limits or guardrail rules may have changed.
 
 use super::ReadRequest;
 use super::policy::AppliedPolicy;
@@ -64,16 +64,17 @@ pub(super) async fn recheck(
     }
     if read.origin.is_realtime() || is_on_route(read, &requested) && is_target_allowed(app, read, chosen, &earlier) {
         let policy = AppliedPolicy::current(app, &caller, &read.original, read.policy.model.clone()).await?;
-        let fit = &read.fit;
+        let estimate = &read.fit;
         let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
-            && caller.tenants_for(&[&fit.model, &fit.found.model, &fit.found.pool.label]) == fit.tenants;
+            && caller.tenants_for(&[&estimate.model, &estimate.found.model, &estimate.found.pool.label])
+                == estimate.tenants;
         if has_same_payer && policy.has_same_effect(&read.policy) {
             return Ok(RecheckOutcome::Send);
         }
         // The cost of a cached response or a supplier's response is not estimated from the model alone.
         if !read.is_cached() && chosen.target.supplier.is_none() {
-            let pool = fit.found.pool.clone();
-            let same_model = (fit.model.clone(), fit.found.clone());
+            let pool = estimate.found.pool.clone();
+            let same_model = (estimate.model.clone(), estimate.found.clone());
             bypass_cache(read, context);
             read.move_to(app, policy.model.name(), same_model, context).await?;
             if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.fit.found.pool) {

@@ -16,7 +16,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The interval at which a queued request checks whether a replica is starting. This polls local state, so distance cannot affect it.
+/// The interval at which a queued request checks whether a replica is starting. This polls local state, so network
+/// latency cannot affect it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns what a request needs from a replica: room for its prompt and a typical response. The typical length is used
@@ -34,18 +35,18 @@ pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<Re
         );
         return Err(Error::UpstreamUnreachable);
     }
-    let asked = read.asked.clone();
-    let fit = &read.fit;
+    let outline = read.asked.clone();
+    let estimate = &read.fit;
     let Prefixes { hashes, continues } =
-        off_reactor(&read.body, move |body| Prefixes::from_request(&asked, body)).await?;
+        off_reactor(&read.body, move |body| Prefixes::from_request(&outline, body)).await?;
     let all_bytes = hashes.last().map_or(1, |(bytes, _)| *bytes);
     let prefix =
-        |(bytes, hash): (u64, u64)| Prefix { hash, tokens: fit.prompt_tokens.saturating_mul(bytes) / all_bytes };
+        |(bytes, hash): (u64, u64)| Prefix { hash, tokens: estimate.prompt_tokens.saturating_mul(bytes) / all_bytes };
     Ok(Arc::new(ReplicaNeed {
-        prompt_tokens: fit.prompt_tokens,
-        output_tokens: fit
+        prompt_tokens: estimate.prompt_tokens,
+        output_tokens: estimate
             .output_max
-            .min(fit.found.pool.typical_output.tokens())
+            .min(estimate.found.pool.typical_output.tokens())
             .saturating_mul(read.asked.head.choices),
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues,
@@ -65,17 +66,17 @@ pub(super) async fn admit_with_pings(
     let read = &routed.read;
     let pool = routed.read.fit.found.pool.label.clone();
     let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
-    let mut asking = pin!(request_capacity(app, routed));
+    let mut pending = pin!(request_capacity(app, routed));
     while takes_pings && !app.replicas.has_ready(&pool, &[]) {
         if app.replicas.is_starting(&pool) {
             called.set();
             break;
         }
-        if let Ok(done) = tokio::time::timeout(POLL_INTERVAL, &mut asking).await {
+        if let Ok(done) = tokio::time::timeout(POLL_INTERVAL, &mut pending).await {
             return done;
         }
     }
-    asking.await
+    pending.await
 }
 
 /// Looks up the address of the replica that a request was admitted to. Returns false if there is none.

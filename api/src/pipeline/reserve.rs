@@ -17,9 +17,9 @@ pub(super) async fn request_capacity(app: &App, routed: &mut RoutedRequest) -> R
     loop {
         match reserve(app, routed, spend).await {
             Ok(admitted) => return Ok(admitted),
-            Err(refusal) => match output_estimate::lower_estimate(app, routed, spend, &refusal) {
+            Err(rejection) => match output_estimate::lower_estimate(app, routed, spend, &rejection) {
                 Some(lowered) => spend = lowered,
-                None => return Err(output_estimate::with_request_size(app, routed, spend, refusal)),
+                None => return Err(output_estimate::with_request_size(app, routed, spend, rejection)),
             },
         }
     }

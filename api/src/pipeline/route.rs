@@ -21,13 +21,18 @@ pub(super) async fn route(
             attempts.restrict_to_regions(regions, &fit.found, &app.pools);
         }
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
-        let waits_here = app.admission.waits_for_providers().then_some(wait_left);
-        let bars_suppliers = match asked.kind {
+        let max_gateway_wait = app.admission.waits_for_providers().then_some(wait_left);
+        let supplier_denial = match asked.kind {
             _ if !fit.found.pool.buys => None,
             Some(_) => Some("the marketplace does not support this endpoint"),
             None => app.marketplace.denial_reason(caller),
         };
-        let needs = TargetRequirements { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
+        let needs = TargetRequirements {
+            wire: asked.wire,
+            tokens: fit.spend.tokens,
+            waits_here: max_gateway_wait,
+            bars_suppliers: supplier_denial,
+        };
         let tried = &mut attempts.replicas;
         tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.found.pool.label, &tried.failed);
         if let Some(mut chosen) = attempts.choose(&fit.found.pool, &app.routing_policy, needs) {
@@ -75,7 +80,8 @@ pub(super) async fn route(
     }
 }
 
-/// Moves the request to the next fallback model whose policy and context length allow it. Returns false if none is left.
+/// Moves the request to the next fallback model whose policy and context length allow it. Returns false if none is
+/// left.
 ///
 /// An administrator configured the fallbacks, so they may serve a key that lists only the requested model.
 async fn fall_back(app: &App, read: &mut ReadRequest, context: &mut RequestContext) -> bool {

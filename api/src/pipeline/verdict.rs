@@ -45,7 +45,7 @@ pub(super) enum Verdict {
 }
 
 pub(super) fn verdict(facts: &CallFacts) -> Verdict {
-    let again = |why, otherwise| if facts.repeats.can_resend(why) { Verdict::Again(why) } else { otherwise };
+    let again = |reason, otherwise| if facts.repeats.can_resend(reason) { Verdict::Again(reason) } else { otherwise };
     match facts.came {
         UpstreamResult::Failed { status } if is_retryable(status) => Verdict::Elsewhere,
         UpstreamResult::Failed { .. } => Verdict::Deliver,

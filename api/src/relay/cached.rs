@@ -37,26 +37,26 @@ pub(crate) struct CacheWriter {
 }
 
 impl CacheWriter {
-    pub(crate) fn new(right: ResponseClaim, pool: Arc<Pool>) -> Self {
-        Self { right: Some(right), pool, is_shortened: false }
+    pub(crate) fn new(claim: ResponseClaim, pool: Arc<Pool>) -> Self {
+        Self { right: Some(claim), pool, is_shortened: false }
     }
 
     /// Wraps a response so that its body is copied as it is sent. The call sets `used` if it completes successfully.
     pub(super) fn tee_response(self, response: Response<Body>, wire: Wire, used: UsageCell) -> Response<Body> {
         let (head, body) = response.into_parts();
-        let Some(right) = &self.right else { return Response::from_parts(head, body) };
-        let given = SentResponse { wire, is_stream: is_event_stream(&head.headers), is_shortened: self.is_shortened };
-        let stored = SavedResponse::from_head(&head, right.request());
-        let bytes_max = right.bytes_max();
-        let copy = ResponseCopy { keeper: self, stored, given, used, bytes: BytesMut::new(), bytes_max };
+        let Some(claim) = &self.right else { return Response::from_parts(head, body) };
+        let sent = SentResponse { wire, is_stream: is_event_stream(&head.headers), is_shortened: self.is_shortened };
+        let stored = SavedResponse::from_head(&head, claim.request());
+        let bytes_max = claim.bytes_max();
+        let copy = ResponseCopy { keeper: self, stored, given: sent, used, bytes: BytesMut::new(), bytes_max };
         Response::from_parts(head, Body::new(CachingBody { body, copy: Some(copy) }))
     }
 }
 
 impl Drop for CacheWriter {
     fn drop(&mut self) {
-        if let (Some(right), Ok(runtime)) = (self.right.take(), Handle::try_current()) {
-            runtime.spawn(right.release());
+        if let (Some(claim), Ok(runtime)) = (self.right.take(), Handle::try_current()) {
+            runtime.spawn(claim.release());
         }
     }
 }
@@ -97,12 +97,12 @@ impl ResponseCopy {
     async fn store(mut self) {
         let Some((usage, write_percent)) = self.used.get().cloned() else { return };
         let bytes = self.bytes.freeze();
-        let given = self.given;
+        let sent = self.given;
         let whole = bytes.clone();
-        if off_reactor(&bytes, move |_| given.is_complete(&whole)).await == Ok(true)
-            && let Some(right) = self.keeper.right.take()
+        if off_reactor(&bytes, move |_| sent.is_complete(&whole)).await == Ok(true)
+            && let Some(claim) = self.keeper.right.take()
         {
-            right.save(self.stored.with_usage(&usage, write_percent), &bytes).await;
+            claim.save(self.stored.with_usage(&usage, write_percent), &bytes).await;
         }
     }
 }

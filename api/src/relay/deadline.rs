@@ -20,8 +20,8 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
-    pub(crate) fn new(at: Instant, board: Option<Arc<dyn LimitStatus>>) -> Self {
-        Self { at, board }
+    pub(crate) fn new(at: Instant, limit_status: Option<Arc<dyn LimitStatus>>) -> Self {
+        Self { at, board: limit_status }
     }
 
     /// Returns the current deadline.
@@ -31,7 +31,7 @@ impl Deadline {
 
     /// Returns whether the deadline has passed, after extending it if possible.
     pub(crate) fn has_expired(&mut self, now: Instant) -> bool {
-        if now >= self.at && self.board.as_ref().is_some_and(|board| board.is_confirmed()) {
+        if now >= self.at && self.board.as_ref().is_some_and(|limit_status| limit_status.is_confirmed()) {
             self.at = now + DEADLINE_EXTENSION;
         }
         now >= self.at

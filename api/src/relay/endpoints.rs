@@ -68,15 +68,15 @@ pub(super) async fn relay_buffered(
 ) -> Result<Body, Error> {
     let read = async {
         let bytes = collect(client, body, terms.deadline, client.first_byte_max).await?;
-        let (is_json, told) =
+        let (is_json, reported) =
             off_reactor(&bytes, move |bytes| (json::is_object(bytes), ReportedUsage::parse(kind, bytes))).await?;
         // Only transcriptions may be plain text or subtitles.
         if !is_json && kind.unit != Unit::Second {
             return Err(Error::UpstreamBroken("is not a JSON object"));
         }
-        Ok((bytes, is_json, told))
+        Ok((bytes, is_json, reported))
     };
-    let (bytes, is_json, told) = match read.await {
+    let (bytes, is_json, reported) = match read.await {
         Ok(read) => read,
         Err(error) => {
             call.end(CallEnding::Unknown { by: InterruptSource::from_error(&error) });
@@ -84,7 +84,7 @@ pub(super) async fn relay_buffered(
         }
     };
     let http_status = status.as_u16();
-    let usage = call.endpoint_usage(&told);
+    let usage = call.endpoint_usage(&reported);
     let written = match &terms.screening {
         Some(rules) => Box::pin(screen_texts(rules, bytes, is_json, &mut call)).await,
         None => Ok(bytes),
@@ -96,12 +96,12 @@ pub(super) async fn relay_buffered(
     written.map(Body::from)
 }
 
-async fn screen_texts(rules: &ResponseRules, answer: Bytes, is_json: bool, call: &mut Call) -> Result<Bytes, Error> {
-    let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
+async fn screen_texts(rules: &ResponseRules, body: Bytes, is_json: bool, call: &mut Call) -> Result<Bytes, Error> {
+    let Ok(text) = from_utf8(&body) else { return Ok(body) };
     let shown = Bytes::from(if is_json { strip_base64(text) } else { serde_json::json!({ "text": text }).to_string() });
     let changed = screen_response(rules, shown.clone(), call).await?;
     if changed == shown {
-        return Ok(answer);
+        return Ok(body);
     }
     let changed = String::from_utf8_lossy(&changed);
     if is_json {

@@ -55,13 +55,14 @@ impl EventInspector for ContentDetector {
 /// Reads the stream until it produces content, fails or times out.
 pub(crate) async fn read_until_content(
     client: &Client,
-    (wire, is_of_kind): (Wire, bool),
+    (wire, is_non_chat): (Wire, bool),
     body: &mut reqwest::Body,
     until: Instant,
 ) -> StreamStart {
     let mut scanner = Scanner::new(client.event_bytes_max);
     let reader = Reader::new(wire, "");
-    let mut listener = ContentDetector { reader, events: Vec::new(), has_said: false, is_of_kind, failure: None };
+    let mut listener =
+        ContentDetector { reader, events: Vec::new(), has_said: false, is_of_kind: is_non_chat, failure: None };
     let mut first = StreamStart::default();
     while !listener.is_done() {
         let Ok(frame) = tokio::time::timeout_at(until, body.frame()).await else { break };

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 /// The destination of a provider WebSocket, which serves every request of a realtime session.
 #[derive(Clone, Debug)]
 pub(crate) struct RealtimeRoute {
-    /// The model that the client requested. `found` may be a fallback for this model.
+    /// The model that the client requested. `resolved` may be a fallback for this model.
     pub(crate) asked: Arc<str>,
     pub(crate) found: ResolvedModel,
     /// The model that is charged.
@@ -31,7 +31,7 @@ pub(crate) struct RealtimeRoute {
 #[derive(Debug)]
 pub(crate) struct SocketCallInfo {
     pub(crate) line: RealtimeRoute,
-    /// The request body after the firewall was applied.
+    /// The request body after guardrails were applied.
     pub(crate) body: Bytes,
     /// The output cap to send upstream. `output_max` is the worst-case output.
     pub(crate) cap: Option<u64>,
@@ -55,11 +55,17 @@ impl HeldCall {
     /// Returns an empty response that carries the call in its extensions.
     pub(super) fn wrap_in_response(
         call: Call,
-        on: SocketCallInfo,
-        answer: &UpstreamResponse,
+        info: SocketCallInfo,
+        upstream_response: &UpstreamResponse,
         terms: RelayOptions,
     ) -> Response<Body> {
-        let held = Self { call, on, screening: terms.screening, deadline: terms.deadline, socket: take_socket(answer) };
+        let held = Self {
+            call,
+            on: info,
+            screening: terms.screening,
+            deadline: terms.deadline,
+            socket: take_socket(upstream_response),
+        };
         let mut response = Response::new(Body::empty());
         response.extensions_mut().insert(HeldCallExtension(Arc::new(Mutex::new(Some(held)))));
         response

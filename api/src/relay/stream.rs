@@ -45,7 +45,7 @@ pub(super) struct Relay {
     held: Option<BoxFuture<'static, Bytes>>,
     scanner: Scanner,
     reader: Reader,
-    /// The firewall's filter for the stream.
+    /// The guardrail filter for the stream.
     screening: Option<Box<StreamScreener>>,
     call: Option<Call>,
     /// The hook that ends the call when external guardrails inspect the stream.
@@ -96,7 +96,7 @@ enum ForwardMode {
 }
 
 impl Reader {
-    fn new(terms: RelayOptions, held_bytes_max: usize) -> Self {
+    fn new(terms: RelayOptions, buffered_bytes_max: usize) -> Self {
         let reader = dialects::Reader::new(terms.upstream, &terms.meta.id).with_rewrites(terms.turned);
         let form = match terms.client == terms.upstream {
             true if terms.meta.is_array => ForwardMode::Array(Framing::new(true)),
@@ -112,7 +112,7 @@ impl Reader {
             reader: (terms.upstream != Wire::Chat || terms.client != Wire::Chat).then_some(reader),
             kind: terms.kind.filter(|kind| !kind.is_like_chat()),
             form,
-            held_bytes_max,
+            held_bytes_max: buffered_bytes_max,
             events: Vec::new(),
             out: Vec::new(),
             broken: None,
@@ -270,8 +270,8 @@ impl Relay {
         match self.scanner.push(chunk, &mut self.reader) {
             Err(_) => Some(self.fail(&Error::UpstreamBroken("contains a stream event that is too large"))),
             Ok(passed) => {
-                if let Some(ended) = self.abort_on_error() {
-                    return Some(ended);
+                if let Some(final_bytes) = self.abort_on_error() {
+                    return Some(final_bytes);
                 }
                 if !self.has_begun && !self.reader.failed {
                     self.has_begun = true;
@@ -283,7 +283,7 @@ impl Relay {
                 }
                 let out = match self.screen_chunk(passed, false) {
                     Ok(out) => out,
-                    Err(ended) => return Some(ended),
+                    Err(final_bytes) => return Some(final_bytes),
                 };
                 if !is_done {
                     return (!out.is_empty()).then_some(out);
@@ -295,7 +295,7 @@ impl Relay {
         }
     }
 
-    /// Returns the bytes for the client after applying the firewall. If a rule blocks the stream, `Err` contains its
+    /// Returns the bytes for the client after applying guardrails. If a rule blocks the stream, `Err` contains its
     /// final bytes.
     fn screen_chunk(&mut self, passed: Bytes, is_last: bool) -> Result<Bytes, Bytes> {
         let out = self.reader.client_bytes(passed);
@@ -341,8 +341,8 @@ impl Relay {
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
         let rest = self.scanner.finish(&mut self.reader);
-        if let Some(ended) = self.abort_on_error() {
-            return Some(ended);
+        if let Some(final_bytes) = self.abort_on_error() {
+            return Some(final_bytes);
         }
         if !self.reader.seen.done && !self.reader.seen.finished {
             return Some(self.fail(&Error::UpstreamCut));
@@ -352,7 +352,7 @@ impl Relay {
         }
         let rest = match self.screen_chunk(rest, true) {
             Ok(rest) => rest,
-            Err(ended) => return Some(ended),
+            Err(final_bytes) => return Some(final_bytes),
         };
         self.settle(None);
         self.defer_until_stored(rest)
@@ -412,10 +412,10 @@ impl Relay {
             None => CallEnding::Answered { http_status, usage },
             Some(by) => CallEnding::Cut { http_status, usage, by },
         };
-        let Some(late_end) = &self.late_end else { return call.end(ending) };
-        late_end.register(move |outside| {
+        let Some(completion) = &self.late_end else { return call.end(ending) };
+        completion.register(move |external| {
             if let Some(findings) = call.findings() {
-                findings.outside = outside;
+                findings.outside = external;
             }
             call.end(ending);
         });
@@ -489,8 +489,8 @@ impl Body for Relay {
                 return Poll::Ready(Some(Ok(Frame::data(out))));
             }
         }
-        let Some(keeping) = &mut this.held else { return Poll::Ready(None) };
-        let last = std::task::ready!(keeping.as_mut().poll(cx));
+        let Some(saving) = &mut this.held else { return Poll::Ready(None) };
+        let last = std::task::ready!(saving.as_mut().poll(cx));
         this.held = None;
         Poll::Ready((!last.is_empty()).then(|| Ok(Frame::data(last))))
     }

@@ -1,4 +1,4 @@
-//! Screens a request with the firewall rules that apply to its caller and model.
+//! Screens a request with the guardrail rules that apply to its caller and model.
 
 use crate::model_policy::ModelNames;
 use ::firewall::rules::{Mode, RuleSubject};
@@ -41,20 +41,20 @@ pub(crate) fn screen_for<'a>(
 /// The findings replace the findings of an earlier screening, and are not counted twice.
 ///
 /// # Errors
-/// Returns [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external filter does not
-/// respond.
+/// Returns [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external guardrail does
+/// not respond.
 pub(crate) async fn screen_request(
     app: &App,
     route: &Route,
     (caller, tokenizer, screen): (&Arc<Caller>, Tokenizer, Option<RequestScreen>),
-    asked: Arc<RequestOutline>,
+    outline: Arc<RequestOutline>,
     body: Bytes,
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<ResponseRules>>), Error> {
     let earlier = std::mem::take(&mut context.findings);
-    let Some(screen) = screen else { return Ok((asked, body, None)) };
+    let Some(screen) = screen else { return Ok((outline, body, None)) };
     // Token IDs are decoded to text for screening, and are forwarded unchanged if nothing matches.
-    let numbers = match asked.wire == Wire::Embeddings && asked.kind.is_none() {
+    let numbers = match outline.wire == Wire::Embeddings && outline.kind.is_none() {
         true => scan_off_reactor(&body, move |body| embed::decode_token_ids(body, tokenizer)).await?,
         false => None,
     };
@@ -66,14 +66,14 @@ pub(crate) async fn screen_request(
             return Err(Error::invalid("input", message));
         }
         Some(DecodedInput::Unreadable) => (body.clone(), true),
-        None => (body.clone(), endpoints::is_unreadable(&asked, &body)),
+        None => (body.clone(), endpoints::is_unreadable(&outline, &body)),
     };
     let screen = if is_unreadable { screen.with_unreadable() } else { screen };
     let services = app.firewall_services.clone();
     let request = context.arrival.id;
-    let outside = || ExternalFilters { services, caller: caller.clone(), request };
+    let external = || ExternalFilters { services, caller: caller.clone(), request };
     let findings = &mut context.findings;
-    let outcome = Box::pin(screening::screen(screen, asked.wire, &readable, outside, findings)).await;
+    let outcome = Box::pin(screening::screen(screen, outline.wire, &readable, external, findings)).await;
     app.firewall_counts.record(&findings.without(&earlier));
     if let (Err(Error::Rule { .. }), Some((rule, ..))) =
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
@@ -81,10 +81,10 @@ pub(crate) async fn screen_request(
         tracing::debug!(request_id = %request, rule = %rule, found = %findings, "a guardrail blocked a request");
         app.firewall_counts.record_block(rule, caller.team);
     }
-    let (changed, answer) = outcome?;
-    let Some(changed) = changed else { return Ok((asked, body, answer)) };
+    let (changed, response_rules) = outcome?;
+    let Some(changed) = changed else { return Ok((outline, body, response_rules)) };
     let body = app.bodies.memory.track_body(caller.key_id, changed.into())?;
     let route = route.clone();
-    let asked = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
-    Ok((Arc::new(asked), body, answer))
+    let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
+    Ok((Arc::new(outline), body, response_rules))
 }

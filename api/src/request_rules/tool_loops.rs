@@ -26,24 +26,24 @@ struct RepeatedCall {
 /// Returns [`Error::Rule`] if the call was repeated too often.
 pub(super) async fn check_request(
     app: &App,
-    asked: &Arc<RequestOutline>,
+    outline: &Arc<RequestOutline>,
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
     if !app.tool_loops.enabled {
         return Ok(());
     }
-    Box::pin(detect_loop(app, asked.clone(), body, context)).await
+    Box::pin(detect_loop(app, outline.clone(), body, context)).await
 }
 
 async fn detect_loop(
     app: &App,
-    asked: Arc<RequestOutline>,
+    outline: Arc<RequestOutline>,
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Result<(), Error> {
     let config = app.tool_loops.clone();
-    let found = off_reactor(body, move |body| check(&config, &asked, body)).await?;
+    let found = off_reactor(body, move |body| check(&config, &outline, body)).await?;
     if let Err(Error::Rule { .. }) | Ok(Some(_)) = &found {
         app.metrics.record_tool_loop(found.is_err());
     }
@@ -55,8 +55,8 @@ async fn detect_loop(
 ///
 /// # Errors
 /// Returns [`Error::Rule`] if the call was repeated too often.
-fn check(config: &ToolLoops, asked: &RequestOutline, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
-    let Some(found) = find(asked, body) else { return Ok(None) };
+fn check(config: &ToolLoops, outline: &RequestOutline, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
+    let Some(found) = find(outline, body) else { return Ok(None) };
     match found.times {
         times if times >= config.refuse_at => Err(loop_error(&found)),
         times if times >= config.warn_at => Ok(Some(found)),
@@ -75,8 +75,8 @@ fn loop_error(found: &RepeatedCall) -> Error {
 }
 
 /// Returns the last tool call and the number of times that it was made since the last user message.
-fn find(asked: &RequestOutline, body: &[u8]) -> Option<RepeatedCall> {
-    let turns: Vec<Value> = serde_json::from_str(asked.member(body, asked.wire.turns_field()?)?).ok()?;
+fn find(outline: &RequestOutline, body: &[u8]) -> Option<RepeatedCall> {
+    let turns: Vec<Value> = serde_json::from_str(outline.member(body, outline.wire.turns_field()?)?).ok()?;
     let mut calls = Vec::new();
     for turn in &turns {
         if is_by_user(turn) {

@@ -1,8 +1,8 @@
 //! Restricts stored responses to the end user who created them.
 //!
-//! Rows are stored, and their space is counted, per API key. For a key that names end users, the stored JSON starts with one extra field
-//! that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade. Their own rows have no such field, and
-//! remain available to the whole key.
+//! Rows are stored, and their space is counted, per API key. For a key that names end users, the stored JSON starts
+//! with one extra field that holds the end user's ID. Earlier releases can read such a row during a rolling upgrade.
+//! Their own rows have no such field, and remain available to the whole key.
 
 use crate::credential::END_USER_IN_BODY;
 use engine::encrypted_conversations::EncryptedConversations;
@@ -40,8 +40,12 @@ impl OwnResponses {
 
     /// Returns the responses of the caller of a `GET` or `DELETE` request, which can name an end user only in a header.
     pub(super) fn without_body(store: &EncryptedConversations, caller: &Caller) -> Self {
-        let own = Self::new(store, caller);
-        if caller.end_user_source() == Some(END_USER_IN_BODY) { Self { access: Access::Key, ..own } } else { own }
+        let responses = Self::new(store, caller);
+        if caller.end_user_source() == Some(END_USER_IN_BODY) {
+            Self { access: Access::Key, ..responses }
+        } else {
+            responses
+        }
     }
 
     /// Stores a response. Returns false if there is no space for it.
@@ -62,7 +66,8 @@ impl OwnResponses {
         Ok(self.store.get(self.key_id, id).await?.and_then(|response| self.filter_owned(response)))
     }
 
-    /// Returns a response and all earlier ones, oldest first. The list is empty if any of them is missing or belongs to another end user.
+    /// Returns a response and all earlier ones, oldest first. The list is empty if any of them is missing or belongs to
+    /// another end user.
     pub(super) async fn conversation(&self, id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let all = self.store.conversation(self.key_id, id).await?;
         Ok(all.into_iter().map(|response| self.filter_owned(response)).collect::<Option<_>>().unwrap_or_default())

@@ -136,9 +136,9 @@ impl HttpBody for ResponseBody {
 
 /// The timer of one HTTP/1.1 connection.
 ///
-/// hyper has a single timeout from the end of one request to the end of the next request's headers, and uses its timer for
-/// nothing else. This timer splits that wait: hyper's timeout applies while the connection is idle, and `header_timeout`
-/// applies from the first byte of the request.
+/// hyper has a single timeout from the end of one request to the end of the next request's headers, and uses its timer
+/// for nothing else. This timer splits that wait: hyper's timeout applies while the connection is idle, and
+/// `header_timeout` applies from the first byte of the request.
 pub(super) struct RequestTimer {
     pub(super) activity: Arc<Activity>,
     pub(super) header_timeout: Duration,
@@ -162,7 +162,8 @@ impl hyper::rt::Timer for RequestTimer {
     }
 }
 
-/// The wait for one request's headers. hyper polls it after every read that leaves them incomplete, and drops it when they are complete.
+/// The wait for one request's headers. hyper polls it after every read that leaves them incomplete, and drops it when
+/// they are complete.
 struct RequestWait {
     sleep: Pin<Box<Sleep>>,
     activity: Arc<Activity>,

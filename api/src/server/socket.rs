@@ -40,7 +40,7 @@ pub(super) enum Version {
 pub(super) struct Socket {
     stream: TcpStream,
     patience: SocketTimeouts,
-    /// The bytes that were read to detect the version. The range from `given` to `filled` has yet to be replayed.
+    /// The bytes that were read to detect the version. The range from `replayed` to `filled` has yet to be replayed.
     first: [u8; PREFACE.len()],
     filled: usize,
     given: usize,
@@ -54,9 +54,19 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, patience: SocketTimeouts, refusal: Arc<HeaderRejection>) -> Self {
+    pub(super) fn new(stream: TcpStream, timeouts: SocketTimeouts, header_rejection: Arc<HeaderRejection>) -> Self {
         let first = [0; PREFACE.len()];
-        Self { stream, patience, first, filled: 0, given: 0, stalled: None, refusal, instead: None, activity: None }
+        Self {
+            stream,
+            patience: timeouts,
+            first,
+            filled: 0,
+            given: 0,
+            stalled: None,
+            refusal: header_rejection,
+            instead: None,
+            activity: None,
+        }
     }
 
     /// Marks the connection as busy whenever bytes arrive. On HTTP/1.1 they always belong to a request.
@@ -124,9 +134,9 @@ impl Socket {
         if self.given == self.filled {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
-        let room = buf.remaining().min(self.filled - self.given);
-        buf.put_slice(&self.first[self.given..self.given + room]);
-        self.given += room;
+        let length = buf.remaining().min(self.filled - self.given);
+        buf.put_slice(&self.first[self.given..self.given + length]);
+        self.given += length;
         // Also read what follows. hyper doubles its buffer if the headers arrive in pieces, and never shrinks it.
         match Pin::new(&mut self.stream).poll_read(cx, buf) {
             Poll::Ready(Err(broken)) => Poll::Ready(Err(broken)),
@@ -150,8 +160,8 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let instead = self.poll_write_replacement(cx, buf);
-        let outcome = instead.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write(cx, buf));
+        let replacement = self.poll_write_replacement(cx, buf);
+        let outcome = replacement.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write(cx, buf));
         self.check_write_timeout(cx, outcome)
     }
 
@@ -160,8 +170,8 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let instead = if let [reply] = bufs { self.poll_write_replacement(cx, reply) } else { None };
-        let outcome = instead.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write_vectored(cx, bufs));
+        let replacement = if let [reply] = bufs { self.poll_write_replacement(cx, reply) } else { None };
+        let outcome = replacement.unwrap_or_else(|| Pin::new(&mut self.stream).poll_write_vectored(cx, bufs));
         self.check_write_timeout(cx, outcome)
     }
 

@@ -30,7 +30,7 @@ impl Call {
         // A response from the cache uses no model's tokens.
         let charged = if usage.repeated_at_percent.is_some() { 0 } else { usage.total() };
         let is_known = usage.basis != UsageBasis::Implausible && !matches!(ending, CallEnding::Unknown { .. });
-        let is_answer = is_known && matches!(ending, CallEnding::Answered { http_status: 200..=299, .. });
+        let is_response = is_known && matches!(ending, CallEnding::Answered { http_status: 200..=299, .. });
         let (charge, billed) = self.bill(&usage, target);
         let mut used = Spend { tokens: charged, cost_nano_usd: charge.nano_usd, ..Spend::default() };
         // A session budget must never be exceeded, so an unknown outcome costs the worst case.
@@ -40,10 +40,10 @@ impl Call {
         if let Some(percent) = terms.cached_percent {
             used = counted_spend::actual_spend(&usage, used, percent);
         }
-        if let Some(learns) = terms.learns.as_ref().filter(|_| is_answer) {
-            learns.record(&usage, used, terms.prompt_tokens);
+        if let Some(learner) = terms.learns.as_ref().filter(|_| is_response) {
+            learner.record(&usage, used, terms.prompt_tokens);
         }
-        if let Some(cell) = terms.used.as_ref().filter(|_| is_answer) {
+        if let Some(cell) = terms.used.as_ref().filter(|_| is_response) {
             cell.get_or_init(|| (usage.clone(), terms.cache_write_percent));
         }
         let settled = SettledAttempt {
@@ -62,8 +62,8 @@ impl Call {
             billed: billed.filter(|_| self.notes_terms && (is_known || terms.measure.is_some())),
         };
         self.report_to_batch(&usage, &settled);
-        let is_dealt = is_known && (200..300).contains(&http_status) && usage.total() > 0;
-        if let Some(deal) = terms.deal.as_ref().filter(|_| is_dealt) {
+        let has_marketplace_price = is_known && (200..300).contains(&http_status) && usage.total() > 0;
+        if let Some(deal) = terms.deal.as_ref().filter(|_| has_marketplace_price) {
             deal.end(usage.prompt, usage.completion, status == Status::Cut);
         }
         self.metrics.record_upstream_time(&open.intent().target, settled.latency_us);

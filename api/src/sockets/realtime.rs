@@ -42,8 +42,8 @@ use transcripts::Transcripts;
 
 /// The maximum time that a provider can take to start the session.
 const SESSION_START_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum time that a provider can take to report the usage of canceled responses, or to close. Each is one round trip on the open
-/// connection, at most 400 ms at the largest supported distance.
+/// The maximum time that a provider can take to report the usage of canceled responses, or to close. Each is one round
+/// trip on the open connection, at most 400 ms at the largest supported distance.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens a realtime session. If the request is rejected, the handshake fails with the rejection's status.
@@ -64,8 +64,8 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
     if screening.as_ref().is_some_and(|rules| rules.outside.is_some()) {
         return response_headers::finish(&app, &context, Err(Error::NotScreened));
     }
-    handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |asker, client| {
-        Conversation::new(asker, client, provider, on.line, Transcripts::new(screening)).serve()
+    handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |socket_context, client| {
+        Conversation::new(socket_context, client, provider, on.line, Transcripts::new(screening)).serve()
     })
 }
 
@@ -94,7 +94,7 @@ struct Conversation {
     /// update.
     has_begun: bool,
     awaits_update: bool,
-    /// The responses that are waiting for capacity. They move to `asked`, by event ID, once they are sent, and to
+    /// The responses that are waiting for capacity. They move to `requested`, by event ID, once they are sent, and to
     /// `running`, by response ID, once they start.
     admitting: FuturesOrdered<Admission>,
     asked: VecDeque<(Value, RunningResponse)>,
@@ -117,17 +117,17 @@ struct Conversation {
 
 impl Conversation {
     fn new(
-        asker: SocketContext,
+        socket_context: SocketContext,
         client: ClientSocket,
         provider: ProviderSocket,
-        line: RealtimeRoute,
+        route: RealtimeRoute,
         transcripts: Transcripts,
     ) -> Self {
         Self {
-            asker,
+            asker: socket_context,
             client,
             provider,
-            line,
+            line: route,
             settings: Settings::default(),
             transcripts,
             has_begun: false,
@@ -179,11 +179,11 @@ impl Conversation {
             return Err(CloseReason::Due);
         }
         // Preserve event order by not reading from the client while its response request awaits admission.
-        let listens = self.has_begun && self.admitting.is_empty();
+        let should_read = self.has_begun && self.admitting.is_empty();
         tokio::select! {
             Some((event, reply)) = self.admitting.next() => self.on_admitted(event, reply).await,
             message = self.provider.next() => self.on_provider_event(message.and_then(Result::ok)).await,
-            heard = self.client.next(listens) => match heard {
+            heard = self.client.next(should_read) => match heard {
                 SocketEvent::Text(event) => self.on_client_event(event).await,
                 SocketEvent::Look => self.run_periodic_checks().await,
                 SocketEvent::TooLarge(error) => self.end_with(&error).await,
@@ -198,8 +198,8 @@ impl Conversation {
         }
         let now = Instant::now();
         self.transcribing.retain(|_, held| held.deadline > now);
-        let mut answers = self.asked.iter().map(|(_, answer)| answer).chain(self.running.values());
-        if answers.any(|answer| answer.deadline <= now)
+        let mut responses = self.asked.iter().map(|(_, response)| response).chain(self.running.values());
+        if responses.any(|response| response.deadline <= now)
             || !self.has_begun && self.client.opened.elapsed() > SESSION_START_TIMEOUT
         {
             return self.end_with(&Error::UpstreamTimeout).await;
@@ -224,9 +224,12 @@ impl Conversation {
         let _ = tokio::time::timeout(SETTLE_TIMEOUT, heard_out).await;
         let by =
             if matches!(end, CloseReason::ProviderLeft) { InterruptSource::Upstream } else { InterruptSource::Client };
-        let answers =
-            self.asked.drain(..).map(|(_, answer)| answer).chain(self.running.drain().map(|(_, answer)| answer));
-        answers.for_each(|answer| answer.interrupt(by));
+        let responses = self
+            .asked
+            .drain(..)
+            .map(|(_, response)| response)
+            .chain(self.running.drain().map(|(_, response)| response));
+        responses.for_each(|response| response.interrupt(by));
         self.transcribing.clear();
     }
 
@@ -243,17 +246,17 @@ impl Conversation {
         if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(CloseReason::ClientLeft) }
     }
 
-    /// Sends the client an error about its event with the ID `about`.
-    async fn reject(&mut self, error: &Error, about: &Value) {
+    /// Sends the client an error about its event with the ID `event_id`.
+    async fn reject(&mut self, error: &Error, event_id: &Value) {
         let reply = envelope::respond(error, Family::Openai, self.asker.app.ids.next());
-        self.forward_rejection(reply, about).await;
+        self.forward_rejection(reply, event_id).await;
     }
 
     /// Sends the client a rejection from the pipeline. Returns whether later responses would also be rejected.
-    async fn forward_rejection(&mut self, reply: Response<Body>, about: &Value) -> bool {
+    async fn forward_rejection(&mut self, reply: Response<Body>, event_id: &Value) -> bool {
         let mut event = envelope::as_socket_event(reply).await;
         event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
-        event["error"]["event_id"] = about.clone();
+        event["error"]["event_id"] = event_id.clone();
         let is_final = matches!(event["status"].as_u64(), Some(401..=404))
             || event["error"]["type"] == "insufficient_quota"
             || event["error"]["code"] == "model_without_price";

@@ -50,9 +50,9 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
 }
 
 fn remove_beta_header(headers: &mut HeaderMap) {
-    let said =
+    let betas =
         headers.get_all("openai-beta").iter().filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
-    let others = said.map(str::trim).filter(|beta| !beta.starts_with(BETA)).collect::<Vec<_>>().join(",");
+    let others = betas.map(str::trim).filter(|beta| !beta.starts_with(BETA)).collect::<Vec<_>>().join(",");
     headers.remove("openai-beta");
     if let Some(others) = HeaderValue::try_from(others).ok().filter(|others| !others.is_empty()) {
         headers.insert("openai-beta", others);
@@ -63,7 +63,7 @@ fn remove_beta_header(headers: &mut HeaderMap) {
 struct LastResponse {
     lane: Lane,
     id: String,
-    /// All conversation items after the stored response `kept`, as a JSON array.
+    /// All conversation items after the stored response `stored_id`, as a JSON array.
     items: Bytes,
     kept: Option<String>,
 }
@@ -86,11 +86,12 @@ struct Connection {
     key_id: [u8; 16],
 }
 
-async fn serve(asker: SocketContext, mut client: ClientSocket) {
-    let (says, mut said) = mpsc::channel(16);
+async fn serve(context: SocketContext, mut client: ClientSocket) {
+    let (sender, mut receiver) = mpsc::channel(16);
     let key_id = client.key_id;
-    let (answers, running, waiting, remembered) = Default::default();
-    let mut connection = Connection { asker, answers, running, waiting, remembered, says, key_id };
+    let (tasks, running, waiting, remembered) = Default::default();
+    let mut connection =
+        Connection { asker: context, answers: tasks, running, waiting, remembered, says: sender, key_id };
     let stopping = client.stopping.clone();
     let (code, reason) = loop {
         if !client.should_close() {
@@ -102,9 +103,9 @@ async fn serve(asker: SocketContext, mut client: ClientSocket) {
             }
             break (CloseCode::Restart, "Open a new connection to continue.");
         }
-        let is_there = tokio::select! {
+        let is_connected = tokio::select! {
             () = stopping.cancelled(), if !stopping.is_cancelled() => true,
-            Some(said) = said.recv() => match said {
+            Some(receiver) = receiver.recv() => match receiver {
                 LaneMessage::Event(event) => client.send(event).await,
                 LaneMessage::Over(lane, remembered) => {
                     connection.end(&lane, remembered);
@@ -130,7 +131,7 @@ async fn serve(asker: SocketContext, mut client: ClientSocket) {
                 SocketEvent::Gone => false,
             },
         };
-        if !is_there {
+        if !is_connected {
             break (CloseCode::Normal, "");
         }
     };
@@ -161,13 +162,13 @@ impl Connection {
             let before = self.remembered.iter().find(|known| Some(&known.id) == create.previous.as_ref());
             let before = before.map(|known| (known.items.clone(), known.kept.clone()));
             self.running.insert(create.lane.clone());
-            let answer = ResponseTask {
+            let task = ResponseTask {
                 asker: self.asker.clone(),
                 says: self.says.clone(),
                 lane: create.lane.clone(),
                 key_id: self.key_id,
             };
-            self.answers.spawn(answer.run(create, body, before));
+            self.answers.spawn(task.run(create, body, before));
         }
     }
 
@@ -213,10 +214,10 @@ impl ResponseTask {
         before: Option<(Bytes, Option<String>)>,
     ) -> Result<Option<LastResponse>, Error> {
         let app = &self.asker.app;
-        if let Some((items, kept)) = before {
+        if let Some((items, stored_id)) = before {
             let go_on = move |body: &[u8]| {
                 create.body = String::from_utf8_lossy(body).into_owned();
-                create.prepend_history(&items, kept).map(|()| create)
+                create.prepend_history(&items, stored_id).map(|()| create)
             };
             create = engine::off_reactor::off_reactor(&body, go_on).await??;
             drop(body);

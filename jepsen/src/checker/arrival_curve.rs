@@ -29,7 +29,7 @@ const AFTER_PAUSE_US: u64 = 250_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "curve",
-    claim: "of every bucket, each interval t of arrivals holds at most B + R (t + d), d = 100 ms + stall",
+    claim: "for every bucket, arrivals in any interval t total at most B + R (t + d), d = 100 ms + stall",
     check,
 };
 
@@ -45,12 +45,12 @@ struct WorstInterval {
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     let late = late_arrivals(history);
-    let of = |limits: &Limits<'_>| {
+    let check_limits = |limits: &Limits<'_>| {
         let buckets = [("tokens", limits.tokens), ("requests", limits.requests)].into_iter();
         let buckets = buckets.filter(|(_, bucket)| bucket.per_sec > 0);
         buckets.map(|(dimension, bucket)| check_bucket(history, limits, dimension, bucket, &late)).collect::<Vec<_>>()
     };
-    history.limits().iter().flat_map(of).collect()
+    history.limits().iter().flat_map(check_limits).collect()
 }
 
 fn check_bucket(
@@ -81,13 +81,14 @@ fn check_bucket(
         .map(|(_, (at_us, arrival))| (*at_us, if dimension == "tokens" { tokens(history, arrival) } else { 1 }))
         .collect();
     let Some(worst) = worst_interval(limit, &events) else {
-        return Finding::new(name, Verdict::Skipped, "nothing arrived");
+        return Finding::new(name, Verdict::Skipped, "no request reached the upstream");
     };
     let d_us = required_slack_us(limit, &worst);
     let allowed_us = SEND_DELAY_US + history.stall_us;
     let verdict = if d_us <= allowed_us { Verdict::Valid } else { Verdict::Invalid };
-    let said = format!(
-        "{} arrivals; the worst interval held {} in {:.3} s (from {} us); d = {:.1} ms of {:.1} ms; {} late after pauses",
+    let summary = format!(
+        "{} arrivals; the worst interval had {} in {:.3} s (from {} us); d = {:.1} ms of {:.1} ms; \
+         {} late after pauses",
         events.len(),
         worst.amount,
         (worst.to_us - worst.from_us) as f64 / 1e6,
@@ -96,7 +97,7 @@ fn check_bucket(
         allowed_us as f64 / 1e3,
         late.len(),
     );
-    Finding::new(name, verdict, said)
+    Finding::new(name, verdict, summary)
 }
 
 /// Returns the number of tokens that an arrival consumed from the token bucket.
@@ -184,7 +185,7 @@ mod tests {
         assert_eq!(run(&[(0, 50), (1_000_000, 50)]).verdict, Verdict::Valid);
         let broken = run(&[(0, 50), (1_000, 50)]);
         assert_eq!(broken.verdict, Verdict::Invalid, "{}", broken.said);
-        assert!(broken.said.contains("held 100 in 0.001 s"), "{}", broken.said);
+        assert!(broken.said.contains("had 100 in 0.001 s"), "{}", broken.said);
         // An excess of 10 units equals 100 ms at this rate, which is exactly the guaranteed delay.
         assert_eq!(run(&[(0, 60)]).verdict, Verdict::Valid);
         assert_eq!(run(&[(0, 61)]).verdict, Verdict::Invalid);

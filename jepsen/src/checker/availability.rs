@@ -13,50 +13,50 @@ const AFTERMATH_US: u64 = 3_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "availability",
-    claim: "the longest serving gap, per fault; of keys with ample limits, too",
+    claim: "reports the longest gap between responses per fault, overall and for keys with ample limits",
     check,
 };
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     let all = longest_gaps(history, "availability".to_owned(), |_| true);
     let ample = history.header.tenants.iter().filter(|tenant| tenant.is_ample);
-    let of = |tenant: &Tenant| {
+    let check_tenant = |tenant: &Tenant| {
         let is_its = |chat: &Chat| tenant.keys.contains(&chat.key);
         longest_gaps(history, format!("availability {}", tenant.title()), is_its)
     };
-    std::iter::once(all).chain(ample.map(of)).collect()
+    std::iter::once(all).chain(ample.map(check_tenant)).collect()
 }
 
 /// Reports the longest gaps between responses to the requests that `counts` selects.
 fn longest_gaps(history: &RunHistory, name: String, counts: impl Fn(&Chat) -> bool) -> Finding {
-    let began_us = history.start_us();
+    let started_us = history.start_us();
     let ended_us = history.stage_us("mend").unwrap_or(u64::MAX);
     let is_counted = |op: &&Op| op.response().is_some() && matches!(&op.call, Call::Chat(chat) if counts(chat));
     let mut replies: Vec<u64> = history.ops.iter().filter(is_counted).filter_map(|op| op.ended_us).collect();
     replies.retain(|at_us| *at_us <= ended_us);
     replies.sort_unstable();
     if replies.is_empty() {
-        return Finding::new(name, Verdict::Unknown, "not one request was served");
+        return Finding::new(name, Verdict::Unknown, "no request was served");
     }
     let mut gaps: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut last_us = began_us;
+    let mut last_us = started_us;
     for at_us in replies.iter().copied().chain([ended_us].into_iter().filter(|end| *end != u64::MAX)) {
         let gap_us = at_us.saturating_sub(last_us);
-        let mut in_calm = true;
+        let mut is_fault_free = true;
         for fault in history.faults.iter().filter(|fault| overlaps(fault, last_us, at_us)) {
-            in_calm = false;
+            is_fault_free = false;
             let longest = gaps.entry(fault.nemesis.as_str()).or_default();
             *longest = (*longest).max(gap_us);
         }
-        if in_calm {
-            let longest = gaps.entry("calm").or_default();
+        if is_fault_free {
+            let longest = gaps.entry("fault-free").or_default();
             *longest = (*longest).max(gap_us);
         }
         last_us = at_us;
     }
     let gaps: Vec<String> = gaps.iter().map(|(name, us)| format!("{name} {:.2} s", *us as f64 / 1e6)).collect();
-    let said = format!("{} replies; longest gap: {}", replies.len(), gaps.join(", "));
-    Finding::new(name, Verdict::Valid, said)
+    let summary = format!("{} responses; longest gap: {}", replies.len(), gaps.join(", "));
+    Finding::new(name, Verdict::Valid, summary)
 }
 
 fn overlaps(fault: &Fault, from_us: u64, to_us: u64) -> bool {
@@ -106,7 +106,7 @@ mod tests {
             .into_iter()
             .map(|finding| format!("{}: {}", finding.checker, finding.said))
             .collect();
-        assert_eq!(said[0], "availability: 4 replies; longest gap: calm 1.00 s");
-        assert_eq!(said[1], "availability key k: 2 replies; longest gap: calm 3.00 s");
+        assert_eq!(said[0], "availability: 4 responses; longest gap: fault-free 1.00 s");
+        assert_eq!(said[1], "availability key k: 2 responses; longest gap: fault-free 3.00 s");
     }
 }

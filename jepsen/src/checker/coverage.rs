@@ -8,7 +8,7 @@ use crate::history::{Fault, RunHistory};
 use std::collections::BTreeMap;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "coverage", claim: "every nemesis that was asked for was seen to strike, and was mended", check };
+    Checker { name: "coverage", claim: "every requested nemesis took effect and was repaired", check };
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     let mut findings: Vec<Finding> = history
@@ -17,32 +17,32 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         .iter()
         .map(|(name, reason)| Finding::new(format!("coverage {name}"), Verdict::Skipped, format!("skipped: {reason}")))
         .collect();
-    let mut strikes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    let mut injections: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for name in &history.header.asked {
-        strikes.insert(name, (0, 0));
+        injections.insert(name, (0, 0));
     }
     for fault in &history.faults {
-        let counts = strikes.entry(fault.nemesis.as_str()).or_default();
+        let counts = injections.entry(fault.nemesis.as_str()).or_default();
         counts.0 += 1;
         counts.1 += u64::from(fault.struck_us.is_some());
     }
-    for (name, (tries, struck)) in strikes {
-        let mut said = format!("struck {struck} of {tries} times");
-        let broken: Vec<&str> = faults_by_name(history, name).filter_map(|fault| fault.broken.as_deref()).collect();
-        if !broken.is_empty() {
+    for (name, (attempts, effective)) in injections {
+        let mut summary = format!("took effect in {effective} of {attempts} attempts");
+        let violations: Vec<&str> = faults_by_name(history, name).filter_map(|fault| fault.broken.as_deref()).collect();
+        if !violations.is_empty() {
             findings.push(Finding::new(
                 format!("coverage {name}"),
                 Verdict::Invalid,
-                format!("{said}; {}", broken.join("; ")),
+                format!("{summary}; {}", violations.join("; ")),
             ));
             continue;
         }
-        let verdict = if struck > 0 { Verdict::Valid } else { Verdict::Unknown };
+        let verdict = if effective > 0 { Verdict::Valid } else { Verdict::Unknown };
         let failed = faults_by_name(history, name).filter(|fault| fault.struck_us.is_none());
         if let Some(note) = failed.filter_map(|fault| fault.notes.last()).next() {
-            said = format!("{said}; not struck: {note}");
+            summary = format!("{summary}; failed attempt: {note}");
         }
-        findings.push(Finding::new(format!("coverage {name}"), verdict, said));
+        findings.push(Finding::new(format!("coverage {name}"), verdict, summary));
     }
     findings
 }

@@ -13,7 +13,7 @@ const MODE_PREFIX: &str = "scheduling_";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "degraded",
-    claim: "a node serves without a majority in its pool's mode only, and never in calm",
+    claim: "a node serves without a majority only in its pool's degraded mode, and only during a fault",
     check,
 };
 
@@ -27,20 +27,23 @@ fn check_pool(history: &RunHistory, pool: &Pool) -> Finding {
     let mut by_node = BTreeMap::new();
     let mut served = 0;
     for op in &history.ops {
-        let Some(answer) = op.response() else { continue };
+        let Some(response) = op.response() else { continue };
         if !matches!(&op.call, Call::Chat(chat) if chat.model == pool.name) {
             continue;
         }
         served += 1;
         // The header can also indicate that keys come from a snapshot, which this checker ignores.
-        let said = answer.degraded.as_deref();
-        let Some((said, mode)) = said.and_then(|said| Some((said, said.strip_prefix(MODE_PREFIX)?))) else { continue };
+        let header = response.degraded.as_deref();
+        let Some((header, mode)) = header.and_then(|header| Some((header, header.strip_prefix(MODE_PREFIX)?))) else {
+            continue;
+        };
         *by_node.entry(op.node).or_insert(0_u64) += 1;
         if mode != pool.mode {
-            problems.push(format!("operation {} was served by node {} as {said}", op.id, op.node));
+            problems.push(format!("operation {} was served by node {} as {header}", op.id, op.node));
         }
         if history.is_fault_free(op.invoked_us, op.ended_us.unwrap_or(op.invoked_us)) {
-            problems.push(format!("operation {} was served by node {} as {said}, in calm", op.id, op.node));
+            problems
+                .push(format!("operation {} was served by node {} as {header} in a fault-free period", op.id, op.node));
         }
     }
     let name = format!("degraded {}", pool.name);

@@ -27,7 +27,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         }
     }
     if seen.is_empty() || (history.header.nodes > 1 && compared == 0 && problems.is_empty()) {
-        return vec![Finding::new("digest", Verdict::Skipped, "nodes told no digest at a common index")];
+        return vec![Finding::new("digest", Verdict::Skipped, "no two nodes reported a digest at the same index")];
     }
     vec![Finding::from_problems(
         "digest",

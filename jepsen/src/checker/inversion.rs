@@ -18,7 +18,7 @@ const SAMPLES_MIN: usize = 300;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "inversion",
-    claim: "p99 of priority inversions at most 10 ms + stall + 3 round trips between nodes, faults aside",
+    claim: "p99 of priority inversions at most 10 ms + stall + 3 round trips between nodes, excluding faults",
     check,
 };
 
@@ -52,12 +52,12 @@ fn check(history: &RunHistory) -> Vec<Finding> {
 }
 
 fn check_pool(pool: &str, served: &[ServedRequest], history: &RunHistory) -> Finding {
-    let calm = served.iter().filter(|served| history.is_fault_free(served.came_us, served.admitted_us));
-    let mut inversions: Vec<u64> = calm.map(|one| inversion_us(*one, served)).collect();
+    let fault_free = served.iter().filter(|served| history.is_fault_free(served.came_us, served.admitted_us));
+    let mut inversions: Vec<u64> = fault_free.map(|one| inversion_us(*one, served)).collect();
     inversions.sort_unstable();
     let name = format!("inversion {pool}");
     let Some(max_us) = inversions.last() else {
-        return Finding::new(name, Verdict::Skipped, "no request was served in calm");
+        return Finding::new(name, Verdict::Skipped, "no request was served in a fault-free period");
     };
     let p99_us = inversions[(inversions.len() - 1) * 99 / 100];
     let verdict = match inversions.len() {
@@ -67,22 +67,22 @@ fn check_pool(pool: &str, served: &[ServedRequest], history: &RunHistory) -> Fin
         _ => Verdict::Invalid,
     };
     let longest_us = served.iter().map(|one| one.admitted_us - one.came_us).max().unwrap_or(0);
-    let said = format!(
-        "of {} requests in calm: p99 {:.1} ms, most {:.1} ms; longest wait of all {:.2} s",
+    let summary = format!(
+        "{} requests in fault-free periods: p99 {:.1} ms, max {:.1} ms; longest wait overall {:.2} s",
         inversions.len(),
         p99_us as f64 / 1e3,
         *max_us as f64 / 1e3,
         longest_us as f64 / 1e6,
     );
-    Finding::new(name, verdict, said)
+    Finding::new(name, verdict, summary)
 }
 
 pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedRequest> {
     let one = |op: &crate::history::Op| {
         let Call::Chat(chat) = &op.call else { return None };
-        let answer = op.response().filter(|answer| answer.admitted_us > 0 && chat.model == pool)?;
-        let came_us = answer.admitted_us.saturating_sub(answer.wait_ms * 1_000);
-        Some(ServedRequest { priority: chat.priority, came_us, admitted_us: answer.admitted_us })
+        let response = op.response().filter(|response| response.admitted_us > 0 && chat.model == pool)?;
+        let arrived_us = response.admitted_us.saturating_sub(response.wait_ms * 1_000);
+        Some(ServedRequest { priority: chat.priority, came_us: arrived_us, admitted_us: response.admitted_us })
     };
     history.ops.iter().filter_map(one).collect()
 }
@@ -90,8 +90,8 @@ pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedReq
 /// Returns the longest inversion that `passed` experienced. `all` must be sorted by admission time.
 fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.came_us);
-    let beside = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
-    let less = beside.filter(|other| other.priority_at(other.admitted_us) > passed.priority_at(other.admitted_us));
+    let overtakers = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
+    let less = overtakers.filter(|other| other.priority_at(other.admitted_us) > passed.priority_at(other.admitted_us));
     let long = |other: &ServedRequest| (other.admitted_us - passed.came_us).min(passed.admitted_us - other.admitted_us);
     less.map(long).max().unwrap_or(0)
 }

@@ -70,8 +70,8 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    fn new(checker: impl Into<String>, verdict: Verdict, said: impl Into<String>) -> Self {
-        Self { checker: checker.into(), verdict, said: said.into() }
+    fn new(checker: impl Into<String>, verdict: Verdict, message: impl Into<String>) -> Self {
+        Self { checker: checker.into(), verdict, said: message.into() }
     }
 
     /// Returns an invalid finding that lists the first few problems, or a valid finding if there are no problems.
@@ -185,8 +185,8 @@ fn check_each_cluster(history: &RunHistory, checkers: &[&Checker]) -> Vec<Findin
         for finding in checkers.iter().flat_map(|checker| checker.run(cluster)) {
             match findings.iter_mut().find(|known| known.checker == finding.checker) {
                 Some(known) if known.verdict < finding.verdict => {
-                    let said = format!("{} (in cluster {} of the run)", finding.said, place + 1);
-                    *known = Finding { said, ..finding };
+                    let message = format!("{} (in cluster {} of the run)", finding.said, place + 1);
+                    *known = Finding { said: message, ..finding };
                 }
                 Some(_) => {}
                 None => findings.push(finding),

@@ -66,7 +66,7 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
         worst_us = worst_us.max(passed_us);
         if passed_us > allowed_us {
             let Wait { op, node, .. } = request;
-            problems.push(format!("operation {op} on node {node} was passed for {} ms", passed_us / 1_000));
+            problems.push(format!("operation {op} on node {node} was overtaken for {} ms", passed_us / 1_000));
         }
         // An ordering is judged only if serving the earlier requests first would have been a violation.
         if progress_us(rivals.filter(|other| other.from_us < request.from_us)) > allowed_us {
@@ -76,7 +76,7 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
     }
     let name = format!("order {pool}");
     let summary = format!(
-        "{judged} orderings judged for {} urgent requests, {under_faults} under faults; longest pass {} ms",
+        "{judged} orderings judged for {} urgent requests, {under_faults} under faults; overtaken for at most {} ms",
         urgent.len(),
         worst_us / 1_000
     );
@@ -94,9 +94,9 @@ fn wait(op: &Op, pool: &str) -> Option<Wait> {
     if chat.model != pool {
         return None;
     }
-    let answer = op.response().filter(|answer| answer.admitted_us > 0);
-    let (to_us, waited_us) = match (answer, &op.outcome) {
-        (Some(answer), _) => (answer.admitted_us, answer.wait_ms * 1_000),
+    let response = op.response().filter(|response| response.admitted_us > 0);
+    let (to_us, waited_us) = match (response, &op.outcome) {
+        (Some(response), _) => (response.admitted_us, response.wait_ms * 1_000),
         (None, Outcome::Fail(error)) if error == TIMED_OUT => {
             let waited_us = QUEUE_TIMEOUT_MS * 1_000;
             (op.ended_us.filter(|ended_us| *ended_us >= op.invoked_us + waited_us)?, waited_us)
@@ -108,7 +108,7 @@ fn wait(op: &Op, pool: &str) -> Option<Wait> {
         op: op.id,
         node: op.node,
         is_urgent: chat.priority == 0,
-        is_admitted: answer.is_some(),
+        is_admitted: response.is_some(),
         from_us,
         to_us,
         elsewhere_us: from_us.saturating_sub(op.invoked_us),

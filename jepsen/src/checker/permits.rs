@@ -37,7 +37,7 @@ fn check_limits(history: &RunHistory, limits: &Limits<'_>) -> Finding {
     }
     let name = format!("permits {}", limits.name);
     if edges.is_empty() {
-        return Finding::new(name, Verdict::Skipped, "nothing arrived");
+        return Finding::new(name, Verdict::Skipped, "no request reached the upstream");
     }
     let verdict = if peak <= i64::try_from(limit).unwrap_or(i64::MAX) { Verdict::Valid } else { Verdict::Invalid };
     Finding::new(name, verdict, format!("at most {peak} of {limit} in flight (at {peak_us} us)"))

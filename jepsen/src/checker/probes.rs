@@ -17,8 +17,11 @@ const CIRCUIT_OPEN: &str = "503 circuit_open";
 /// The default number of consecutive failures that opens a circuit breaker.
 const FAILURE_THRESHOLD: usize = 3;
 
-pub(super) const CHECKER: Checker =
-    Checker { name: "probes", claim: "at most one probe at a time while a circuit is open, over all nodes", check };
+pub(super) const CHECKER: Checker = Checker {
+    name: "probes",
+    claim: "at most one probe at a time while a circuit breaker is open, across all nodes",
+    check,
+};
 
 /// A period in which a circuit breaker was open on a majority of nodes, with the time of each node's first rejection.
 #[derive(Clone, Debug, Default)]
@@ -38,15 +41,15 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
     let mut problems = Vec::new();
     let mut probes = 0;
     let mut open_us = 0;
-    let spells = open_periods(history, pool, &arrivals);
-    for spell in &spells {
-        open_us += spell.to_us - spell.from_us;
+    let periods = open_periods(history, pool, &arrivals);
+    for period in &periods {
+        open_us += period.to_us - period.from_us;
         let mut busy: Option<(u64, u64)> = None;
-        for (at_us, arrival) in arrivals.iter().filter(|(at_us, _)| (spell.from_us..=spell.to_us).contains(at_us)) {
+        for (at_us, arrival) in arrivals.iter().filter(|(at_us, _)| (period.from_us..=period.to_us).contains(at_us)) {
             let Some(op) = arrival.op.and_then(|op| history.op(op)) else { continue };
             // A request that started earlier may already have been in flight when the circuit breaker opened.
-            let knew = spell.refused_us.get(&op.node).filter(|refused_us| **refused_us <= op.invoked_us);
-            if knew.is_none_or(|refused_us| history.had_fault(op.node, *refused_us, *at_us)) {
+            let knew = period.refused_us.get(&op.node).filter(|rejected_us| **rejected_us <= op.invoked_us);
+            if knew.is_none_or(|rejected_us| history.had_fault(op.node, *rejected_us, *at_us)) {
                 continue;
             }
             probes += 1;
@@ -54,17 +57,17 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
                 && *at_us < until_us
             {
                 let early_us = until_us - at_us;
-                problems.push(format!("operation {} came {early_us} us before the probe {other} had ended", op.id));
+                problems.push(format!("operation {} arrived {early_us} us before probe {other} completed", op.id));
             }
             busy = Some((op.id, arrival.ended_us.unwrap_or(u64::MAX).max(busy.map_or(0, |(_, until_us)| until_us))));
         }
     }
     let name = format!("probes {pool}");
-    if spells.is_empty() {
-        return Finding::new(name, Verdict::Skipped, "no circuit was open for a majority");
+    if periods.is_empty() {
+        return Finding::new(name, Verdict::Skipped, "no circuit breaker was open on a majority of nodes");
     }
-    let said = format!("open {} times, {:.1} s in all, {probes} probes", spells.len(), open_us as f64 / 1e6);
-    Finding::from_problems(name, &problems, said)
+    let summary = format!("open {} times, {:.1} s in total, {probes} probes", periods.len(), open_us as f64 / 1e6);
+    Finding::from_problems(name, &problems, summary)
 }
 
 fn open_periods(history: &RunHistory, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<OpenPeriod> {
@@ -75,12 +78,12 @@ fn open_periods(history: &RunHistory, pool: &str, arrivals: &[&(u64, Arrival)]) 
     let mut failures: Vec<u64> = failed.filter_map(|(_, arrival)| arrival.ended_us).collect();
     failures.sort_unstable();
     // The time of each node's first rejection, keyed by the number of preceding successes.
-    let mut refusals: BTreeMap<usize, BTreeMap<u64, u64>> = BTreeMap::new();
-    let is_refusal = |op: &&Op| {
+    let mut rejections: BTreeMap<usize, BTreeMap<u64, u64>> = BTreeMap::new();
+    let is_rejection = |op: &&Op| {
         matches!(&op.call, Call::Chat(chat) if chat.model == pool)
             && op.outcome == Outcome::Fail(CIRCUIT_OPEN.to_owned())
     };
-    for op in history.ops.iter().filter(is_refusal) {
+    for op in history.ops.iter().filter(is_rejection) {
         let ended_us = op.ended_us.unwrap_or(u64::MAX);
         let before = successes.partition_point(|at_us| *at_us < op.invoked_us);
         let success_us = before.checked_sub(1).map_or(0, |last| successes[last]);
@@ -88,18 +91,18 @@ fn open_periods(history: &RunHistory, pool: &str, arrivals: &[&(u64, Arrival)]) 
         if since(op.invoked_us) - since(success_us) < FAILURE_THRESHOLD {
             continue;
         }
-        let first = refusals.entry(before).or_default().entry(op.node).or_insert(ended_us);
+        let first = rejections.entry(before).or_default().entry(op.node).or_insert(ended_us);
         *first = ended_us.min(*first);
     }
     let minority = usize::try_from(history.header.nodes / 2).unwrap_or(usize::MAX);
-    let spell = |(before, refused_us): (usize, BTreeMap<u64, u64>)| {
-        let mut heard: Vec<u64> = refused_us.values().copied().collect();
-        heard.sort_unstable();
-        let from_us = *heard.get(minority)?;
+    let period = |(before, rejected_us): (usize, BTreeMap<u64, u64>)| {
+        let mut rejection_times: Vec<u64> = rejected_us.values().copied().collect();
+        rejection_times.sort_unstable();
+        let from_us = *rejection_times.get(minority)?;
         let to_us = successes.get(before).copied().or_else(|| history.stage_us("mend"))?;
-        (from_us < to_us).then_some(OpenPeriod { from_us, to_us, refused_us })
+        (from_us < to_us).then_some(OpenPeriod { from_us, to_us, refused_us: rejected_us })
     };
-    refusals.into_iter().filter_map(spell).collect()
+    rejections.into_iter().filter_map(period).collect()
 }
 
 #[cfg(test)]

@@ -4,23 +4,26 @@
 use super::{Checker, Finding, Verdict};
 use crate::history::RunHistory;
 
-pub(super) const CHECKER: Checker =
-    Checker { name: "quiet", claim: "nothing outstanding on any node after quiet", check };
+pub(super) const CHECKER: Checker = Checker {
+    name: "quiet",
+    claim: "no node has reserved capacity or queued requests once the cluster is idle",
+    check,
+};
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     let mut problems = Vec::new();
-    let mut heard = 0;
+    let mut responded = 0;
     for (_, state) in history.states.iter().filter(|(_, state)| state.is_final) {
-        heard += 1;
+        responded += 1;
         for line in &state.outstanding {
             problems.push(format!("node {}: {line}", state.node));
         }
     }
-    if problems.is_empty() && heard < history.header.nodes {
-        let said = format!("{heard} of {} nodes answered after the run", history.header.nodes);
-        return vec![Finding::new("quiet", Verdict::Unknown, said)];
+    if problems.is_empty() && responded < history.header.nodes {
+        let summary = format!("{responded} of {} nodes responded after the run", history.header.nodes);
+        return vec![Finding::new("quiet", Verdict::Unknown, summary)];
     }
-    vec![Finding::from_problems("quiet", &problems, format!("{heard} nodes at rest"))]
+    vec![Finding::from_problems("quiet", &problems, format!("{responded} nodes are idle"))]
 }
 
 #[cfg(test)]

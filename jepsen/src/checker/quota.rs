@@ -7,8 +7,11 @@ use crate::db::PROMPT_TOKENS;
 use crate::history::{Call, Op, Quota, RunHistory};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const CHECKER: Checker =
-    Checker { name: "quota", claim: "limit - left = what the rows charge, and never above the limit", check };
+pub(super) const CHECKER: Checker = Checker {
+    name: "quota",
+    claim: "usage records add up to the limit minus the remaining quota, and never exceed the limit",
+    check,
+};
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     history.quotas.iter().map(|quota| check_quota(history, quota)).collect()
@@ -19,25 +22,25 @@ fn check_quota(history: &RunHistory, quota: &Quota) -> Finding {
     let price = quota.price.max(1);
     let rows = history.rows.iter().filter(|row| keys.contains(&row.key_id));
     let charged = rows.map(|row| row.charged_tokens).sum::<u64>() * price;
-    let beyond = excess_tokens(history, keys) * price;
+    let excess = excess_tokens(history, keys) * price;
     // A journal record that is lost in a power failure is charged but has no usage record for its key. If a full disk
     // blocks a record, the usage record charges the full amount while the ledger has the actual amount.
     let failed = history.journals_failed();
-    let (is_so, rest) = match left {
-        _ if failed => (true, format!("{left:?} are left; not judged, since disks have failed")),
-        Some(left) => ((*limit..=limit + beyond).contains(&(charged + left)), format!("{left} are left")),
+    let (is_balanced, rest) = match left {
+        _ if failed => (true, format!("{left:?} remaining; not checked because a disk failed")),
+        Some(left) => ((*limit..=limit + excess).contains(&(charged + left)), format!("{left} remaining")),
         None => {
             let one = PROBE_TOKENS * price;
-            (charged <= limit + beyond && limit.saturating_sub(charged) < one, format!("less than {one} are left"))
+            (charged <= limit + excess && limit.saturating_sub(charged) < one, format!("less than {one} remaining"))
         }
     };
-    let verdict = match is_so {
+    let verdict = match is_balanced {
         _ if failed => Verdict::Skipped,
         true => Verdict::Valid,
         false => Verdict::Invalid,
     };
     let unit = if quota.price > 0 { "nano-USD" } else { "tokens" };
-    Finding::new(format!("quota {key}"), verdict, format!("the rows charge {charged} of {limit} {unit}, {rest}"))
+    Finding::new(format!("quota {key}"), verdict, format!("usage records charge {charged} of {limit} {unit}, {rest}"))
 }
 
 /// Returns the tokens that the keys' requests were charged beyond their own caps.
@@ -58,7 +61,7 @@ fn excess_tokens(history: &RunHistory, keys: &[String]) -> u64 {
         let cap = PROMPT_TOKENS + chat.max_tokens;
         match op.response() {
             _ if !keys.contains(&chat.key) => 0,
-            Some(answer) => rows.get(answer.request_id.as_str()).map_or(0, |charged| charged.saturating_sub(cap)),
+            Some(response) => rows.get(response.request_id.as_str()).map_or(0, |charged| charged.saturating_sub(cap)),
             // The request's usage record cannot be identified. The charge never exceeds ten times the cap.
             None if untold.contains(&op.id) => 9 * cap,
             None => 0,

@@ -16,7 +16,7 @@ const QUOTA_EXCEEDED: &str = "429 insufficient_quota";
 const NOT_SENT: &str = "not connected";
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "purse", claim: "grants, refusals and refills of each quota are linearizable", check };
+    Checker { name: "purse", claim: "grants, rejections and refills of each quota are linearizable", check };
 
 #[derive(Clone, Copy, Debug)]
 enum Effect {
@@ -32,8 +32,8 @@ const REQUEST_TOKENS: i64 = PURSE_REQUEST_TOKENS.cast_signed();
 /// Applies an effect to the balance. `left` is the balance if no uncertain operation took effect.
 fn step(left: &i64, effect: &Effect) -> Option<i64> {
     match *effect {
-        Effect::Take(unsure) => (left + unsure >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),
-        Effect::Refuse(unsure) => (left - unsure < REQUEST_TOKENS).then_some(*left),
+        Effect::Take(uncertain) => (left + uncertain >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),
+        Effect::Refuse(uncertain) => (left - uncertain < REQUEST_TOKENS).then_some(*left),
         Effect::Refill(tokens) => Some(left + tokens),
     }
 }
@@ -53,45 +53,50 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     }
     let mut problems = Vec::new();
     let mut searched = 0;
-    let mut refused = 0;
+    let mut rejected = 0;
     let mut granted = 0;
     for (key, ops) in &purses {
         let spans = spans(ops);
         searched += spans.len();
-        refused += spans.iter().filter(|span| matches!(span.effect, Effect::Refuse(_))).count();
+        rejected += spans.iter().filter(|span| matches!(span.effect, Effect::Refuse(_))).count();
         granted += spans.iter().filter(|span| matches!(span.effect, Effect::Take(_))).count();
         match search(PURSE_TOKENS.cast_signed(), &spans, step) {
             SearchResult::Linearizable => {}
             SearchResult::TooMany => {
-                return vec![Finding::new("purse", Verdict::Unknown, format!("{key}: too many to search"))];
+                return vec![Finding::new(
+                    "purse",
+                    Verdict::Unknown,
+                    format!("{key}: too many configurations to search"),
+                )];
             }
             SearchResult::Broken(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
-                problems.push(format!("{key}: operation {op} on node {node} fits no order"));
+                problems.push(format!("{key}: operation {op} on node {node} cannot be linearized"));
             }
         }
     }
-    let said = format!("{} purses, {searched} operations: {granted} granted, {refused} refused", purses.len());
-    vec![Finding::from_problems("purse", &problems, said)]
+    let summary = format!("{} quotas, {searched} operations: {granted} granted, {rejected} rejected", purses.len());
+    vec![Finding::from_problems("purse", &problems, summary)]
 }
 
 fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
     let tokens = |op: &Op| match (&op.call, &op.outcome) {
         (Call::Refill { tokens, .. }, Outcome::Unknown(_)) => tokens.cast_signed(),
-        (Call::Chat(_), Outcome::Fail(why)) if why == QUOTA_EXCEEDED || why == NOT_SENT => 0,
+        (Call::Chat(_), Outcome::Fail(reason)) if reason == QUOTA_EXCEEDED || reason == NOT_SENT => 0,
         (Call::Chat(_), Outcome::Fail(_) | Outcome::Unknown(_)) => -REQUEST_TOKENS,
         _ => 0,
     };
-    let unsure: Vec<(u64, i64)> = ops.iter().map(|op| (op.invoked_us, tokens(op))).filter(|(_, it)| *it != 0).collect();
+    let uncertain: Vec<(u64, i64)> =
+        ops.iter().map(|op| (op.invoked_us, tokens(op))).filter(|(_, it)| *it != 0).collect();
     // Sums the uncertain amounts with the given sign that had started by the time the operation ended.
     let before = |op: &Op, sign: i64| {
-        let begun = unsure.iter().take_while(|(at_us, _)| Some(*at_us) <= op.ended_us);
-        begun.map(|(_, tokens)| (tokens * sign).max(0)).sum::<i64>()
+        let started = uncertain.iter().take_while(|(at_us, _)| Some(*at_us) <= op.ended_us);
+        started.map(|(_, tokens)| (tokens * sign).max(0)).sum::<i64>()
     };
     let span = |op: &&Op| {
         let effect = match (&op.call, &op.outcome) {
             (Call::Chat(_), Outcome::Ok(_)) => Effect::Take(before(op, 1)),
-            (Call::Chat(_), Outcome::Fail(why)) if why == QUOTA_EXCEEDED => Effect::Refuse(before(op, -1)),
+            (Call::Chat(_), Outcome::Fail(reason)) if reason == QUOTA_EXCEEDED => Effect::Refuse(before(op, -1)),
             (Call::Refill { tokens, .. }, Outcome::Ok(_)) => Effect::Refill(tokens.cast_signed()),
             _ => return None,
         };

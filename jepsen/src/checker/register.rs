@@ -54,18 +54,22 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         let initial = pool.map_or(0, |pool| if register.field == "concurrent" { pool.concurrent } else { pool.rps });
         let name = format!("register {} {}", register.pool, register.field);
         let unknown = spans.iter().filter(|span| span.to_us.is_none()).count();
-        let counted = format!("{} operations, {unknown} writes of unknown outcome", spans.len());
+        let counted = format!("{} operations, {unknown} writes with an unknown outcome", spans.len());
         if is_version_order_valid(initial, &spans) {
-            findings.push(Finding::new(name, Verdict::Valid, format!("{counted}; in the order of the log")));
+            findings.push(Finding::new(name, Verdict::Valid, format!("{counted}; linearizable in log order")));
             continue;
         }
         findings.push(match search(initial, &spans, step) {
-            SearchResult::Linearizable => Finding::new(name, Verdict::Valid, format!("{counted}; an order was found")),
-            SearchResult::TooMany => Finding::new(name, Verdict::Unknown, format!("{counted}: too many to search")),
+            SearchResult::Linearizable => {
+                Finding::new(name, Verdict::Valid, format!("{counted}; the search found a valid order"))
+            }
+            SearchResult::TooMany => {
+                Finding::new(name, Verdict::Unknown, format!("{counted}: too many configurations to search"))
+            }
             SearchResult::Broken(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
-                let said = format!("{counted}; operation {op} on node {node} fits no order");
-                Finding::new(name, Verdict::Invalid, said)
+                let message = format!("{counted}; operation {op} on node {node} cannot be linearized");
+                Finding::new(name, Verdict::Invalid, message)
             }
         });
     }

@@ -11,7 +11,7 @@ const EXIT_DEADLINE_US: u64 = 2_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "returned",
-    claim: "a node of a cluster that is over ends within 2 s + stall of its first answer",
+    claim: "a node of a replaced cluster exits within 2 s + stall of its first response",
     check,
 };
 
@@ -21,32 +21,32 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     }
     let mut problems = Vec::new();
     let mut longest_us = 0;
-    let mut answered = 0;
+    let mut responded = 0;
     let mut served = 0;
     for returned in &history.returned {
-        let answers: Vec<&Op> = history.ops.iter().filter(|op| has_responded(returned, op)).collect();
-        let Some(first_us) = answers.iter().filter_map(|op| op.ended_us).min() else { continue };
+        let responses: Vec<&Op> = history.ops.iter().filter(|op| has_responded(returned, op)).collect();
+        let Some(first_us) = responses.iter().filter_map(|op| op.ended_us).min() else { continue };
         let took_us = returned.ended_us.saturating_sub(first_us);
         longest_us = longest_us.max(took_us);
-        answered += 1;
-        served += answers.iter().filter(|op| op.response().is_some()).count();
+        responded += 1;
+        served += responses.iter().filter(|op| op.response().is_some()).count();
         if took_us > EXIT_DEADLINE_US + history.stall_us {
-            problems.push(format!("node {} answered for {:.2} s", returned.node, took_us as f64 / 1e6));
+            problems.push(format!("node {} kept responding for {:.2} s", returned.node, took_us as f64 / 1e6));
         }
     }
     let count = history.returned.len();
     let longest = longest_us as f64 / 1e6;
-    let said = format!(
-        "{count} came back and ended, {answered} of them after an answer, {longest:.2} s later at the most; {served} requests served"
+    let summary = format!(
+        "{count} nodes returned and exited; {responded} responded first, for up to {longest:.2} s; {served} served"
     );
-    vec![Finding::from_problems("returned", &problems, said)]
+    vec![Finding::from_problems("returned", &problems, summary)]
 }
 
 /// Returns whether the returned node responded to the operation. A rejection counts as a response.
 fn has_responded(returned: &ReturnedNode, op: &Op) -> bool {
     let is_reply = match &op.outcome {
         Outcome::Ok(_) => true,
-        Outcome::Fail(why) => why != "not connected",
+        Outcome::Fail(reason) => reason != "not connected",
         Outcome::Unknown(_) => false,
     };
     let span = returned.reached_us..=returned.ended_us;

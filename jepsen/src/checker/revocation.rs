@@ -15,7 +15,7 @@ const INVALID_KEY: &str = "401 invalid_api_key";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "revocation",
-    claim: "no request that began after a key's revocation is served by who acknowledged it, or by who refused it once",
+    claim: "a node never serves a revoked key after it has acknowledged the revocation or rejected the key",
     check,
 };
 
@@ -36,13 +36,13 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     let mut longest_us = 0;
     for (key, revocation) in &revoked {
         let Some(acknowledged_us) = revocation.ended_us else { continue };
-        let mut refused_us: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut rejected_us: BTreeMap<u64, u64> = BTreeMap::new();
         for op in uses.get(key).into_iter().flatten() {
             let served = op.response().is_some();
             if op.outcome == Outcome::Fail(INVALID_KEY.to_owned()) {
-                refused_us.entry(op.node).or_insert(op.ended_us.unwrap_or(u64::MAX));
-            } else if served && refused_us.get(&op.node).is_some_and(|at_us| *at_us < op.invoked_us) {
-                problems.push(format!("operation {} was served by node {}, which had refused {key}", op.id, op.node));
+                rejected_us.entry(op.node).or_insert(op.ended_us.unwrap_or(u64::MAX));
+            } else if served && rejected_us.get(&op.node).is_some_and(|at_us| *at_us < op.invoked_us) {
+                problems.push(format!("operation {} was served by node {}, which had rejected {key}", op.id, op.node));
             } else if served && op.invoked_us > acknowledged_us {
                 let lag_us = op.invoked_us - acknowledged_us;
                 longest_us = longest_us.max(lag_us);
@@ -61,8 +61,9 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             }
         }
     }
-    let said = format!("{} keys revoked; served last {:.1} ms after", revoked.len(), longest_us as f64 / 1e3);
-    vec![Finding::from_problems("revocation", &problems, said)]
+    let summary =
+        format!("{} keys revoked; last served {:.1} ms after revocation", revoked.len(), longest_us as f64 / 1e3);
+    vec![Finding::from_problems("revocation", &problems, summary)]
 }
 
 #[cfg(test)]

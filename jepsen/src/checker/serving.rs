@@ -9,7 +9,7 @@ use crate::history::{Call, FINAL_STAGE, Op, RunHistory};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "serving",
-    claim: "each pool that was used serves after the run, when nothing else is under way",
+    claim: "every pool that was used still serves requests after the run, when the cluster is idle",
     check,
 };
 
@@ -25,10 +25,10 @@ fn check(history: &RunHistory) -> Vec<Finding> {
         if after.iter().any(|op| op.response().is_some()) {
             served += 1;
         } else {
-            problems.push(format!("{} serves nobody: {:?}", pool.name, last.outcome));
+            problems.push(format!("{} serves no requests: {:?}", pool.name, last.outcome));
         }
     }
-    vec![Finding::from_problems("serving", &problems, format!("{served} pools serve"))]
+    vec![Finding::from_problems("serving", &problems, format!("{served} pools serve requests"))]
 }
 
 #[cfg(test)]

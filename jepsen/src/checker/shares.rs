@@ -71,20 +71,20 @@ impl LimitUsage {
     pub(super) fn measure_all(history: &RunHistory) -> Vec<Self> {
         let arrived: HashMap<u64, u64> =
             history.arrivals.iter().filter_map(|(at_us, arrival)| Some((arrival.op?, *at_us))).collect();
-        let way = BaseLatency::from_history(history);
+        let base_latency = BaseLatency::from_history(history);
         let mut all = Vec::new();
         for limits in history.limits().iter().filter(|limits| limits.is_contended) {
-            let asking = Demand::from_history(history, limits, &arrived);
+            let demand = Demand::from_history(history, limits, &arrived);
             for (kind, limit) in [
                 (Kind::Requests, limits.requests.per_sec),
                 (Kind::Tokens, limits.tokens.per_sec),
                 (Kind::Slots, limits.concurrent),
             ] {
                 if limit > 0 {
-                    all.push(Self::measure(history, limits, (kind, limit), (&asking, &way)));
+                    all.push(Self::measure(history, limits, (kind, limit), (&demand, &base_latency)));
                 }
             }
-            all.extend(Self::measure_urgent(limits, &asking));
+            all.extend(Self::measure_urgent(limits, &demand));
         }
         all
     }
@@ -93,13 +93,13 @@ impl LimitUsage {
         history: &RunHistory,
         limits: &Limits<'_>,
         (kind, limit): (Kind, u64),
-        (asking, way): (&Demand<'_>, &BaseLatency),
+        (demand, base_latency): (&Demand<'_>, &BaseLatency),
     ) -> Self {
         let arrivals =
             history.arrivals.iter().filter(|(at_us, one)| history.counts_toward(limits, one, (*at_us, *at_us)));
-        let (taken, gap_us) = match kind {
+        let (usage, gap_us) = match kind {
             Kind::Slots => {
-                let held = slot_usage(history, way, limit, arrivals);
+                let held = slot_usage(history, base_latency, limit, arrivals);
                 (
                     held.iter()
                         .map(|one| UsageSpan { from_us: one.from_us, to_us: one.to_us, units: one.slots })
@@ -109,31 +109,39 @@ impl LimitUsage {
             }
             _ => {
                 let units = |one: &Arrival| if kind == Kind::Tokens { one.tokens(PROMPT_TOKENS) } else { 1 };
-                let taken =
+                let usage =
                     |(at_us, one): &(u64, Arrival)| UsageSpan { from_us: *at_us, to_us: *at_us, units: units(one) };
-                (arrivals.map(taken).collect(), DEMAND_GAP_US_MAX)
+                (arrivals.map(usage).collect(), DEMAND_GAP_US_MAX)
             }
         };
-        let wanted = merge_spans(asking.waits.clone(), gap_us);
-        Self { name: limits.name.clone(), kind, limit, taken, wanted, asked: Vec::new(), way: way.clone() }
+        let wanted = merge_spans(demand.waits.clone(), gap_us);
+        Self {
+            name: limits.name.clone(),
+            kind,
+            limit,
+            taken: usage,
+            wanted,
+            asked: Vec::new(),
+            way: base_latency.clone(),
+        }
     }
 
-    fn measure_urgent(limits: &Limits<'_>, asking: &Demand<'_>) -> Option<Self> {
-        let urgent: Vec<_> = asking.ops.iter().filter(|(_, chat)| chat.priority == 0).collect();
-        if urgent.is_empty() || urgent.len() == asking.ops.len() {
+    fn measure_urgent(limits: &Limits<'_>, demand: &Demand<'_>) -> Option<Self> {
+        let urgent: Vec<_> = demand.ops.iter().filter(|(_, chat)| chat.priority == 0).collect();
+        if urgent.is_empty() || urgent.len() == demand.ops.len() {
             return None;
         }
         let served = urgent.iter().filter(|(op, _)| op.response().is_some());
-        let taken =
+        let usage =
             served.map(|(op, _)| UsageSpan { from_us: op.invoked_us, to_us: op.invoked_us, units: 1 }).collect();
-        let asked = urgent.iter().map(|(op, _)| op.invoked_us).collect();
+        let outline = urgent.iter().map(|(op, _)| op.invoked_us).collect();
         Some(Self {
             name: limits.name.clone(),
             kind: Kind::Urgent,
             limit: 0,
-            taken,
+            taken: usage,
             wanted: Vec::new(),
-            asked,
+            asked: outline,
             way: BaseLatency::default(),
         })
     }
@@ -142,8 +150,9 @@ impl LimitUsage {
     /// `None` if the share cannot be measured.
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
-            let asked = self.asked.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
-            return (asked >= URGENT_REQUESTS_MIN).then(|| 100.0 * self.served_amount(from_us, to_us) / asked as f64);
+            let outline = self.asked.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
+            return (outline >= URGENT_REQUESTS_MIN)
+                .then(|| 100.0 * self.served_amount(from_us, to_us) / outline as f64);
         }
         let clipped = self.wanted.iter().map(|(from, to)| (from_us.max(*from), to_us.min(*to)));
         let spans: Vec<(u64, u64)> = clipped.filter(|(from, to)| from < to).collect();
@@ -167,22 +176,22 @@ impl LimitUsage {
         if !matches!(self.kind, Kind::Requests | Kind::Tokens) {
             return 0.0;
         }
-        let first = self.taken.partition_point(|taken| taken.to_us < from_us);
-        let within = self.taken[first..].iter().take_while(|taken| taken.from_us < to_us);
-        let largest = within.map(|taken| taken.units).max().unwrap_or(0);
+        let first = self.taken.partition_point(|usage| usage.to_us < from_us);
+        let within = self.taken[first..].iter().take_while(|usage| usage.from_us < to_us);
+        let largest = within.map(|usage| usage.units).max().unwrap_or(0);
         100.0 * largest as f64 / (self.limit as f64 * (to_us - from_us) as f64 / 1e6)
     }
 
     /// Returns the amount served between two times, in units or in slot-seconds.
     fn served_amount(&self, from_us: u64, to_us: u64) -> f64 {
-        let first = self.taken.partition_point(|taken| taken.to_us < from_us);
-        let within = self.taken[first..].iter().take_while(|taken| taken.from_us < to_us);
-        let amount = |taken: &UsageSpan| match self.kind {
+        let first = self.taken.partition_point(|usage| usage.to_us < from_us);
+        let within = self.taken[first..].iter().take_while(|usage| usage.from_us < to_us);
+        let amount = |usage: &UsageSpan| match self.kind {
             Kind::Slots => {
-                let held_us = taken.to_us.min(to_us).saturating_sub(taken.from_us.max(from_us));
-                taken.units as f64 * held_us as f64 / 1e6
+                let held_us = usage.to_us.min(to_us).saturating_sub(usage.from_us.max(from_us));
+                usage.units as f64 * held_us as f64 / 1e6
             }
-            _ => taken.units as f64,
+            _ => usage.units as f64,
         };
         within.map(amount).fold(0.0, |sum, amount| sum + amount)
     }
@@ -287,7 +296,7 @@ mod tests {
         let history = history(Pool { rps: 10, ..Pool::default() }, &calls);
         assert_eq!(percent(&history, Kind::Requests, (0, 10 * S)), Some(0));
         assert_eq!(percent(&history, Kind::Requests, (0, 3 * S)), None, "too short");
-        assert_eq!(percent(&history, Kind::Requests, (5 * S, 20 * S)), None, "nobody asks from 11 s on");
+        assert_eq!(percent(&history, Kind::Requests, (5 * S, 20 * S)), None, "there is no demand after 11 s");
     }
 
     #[test]

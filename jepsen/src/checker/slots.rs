@@ -40,20 +40,20 @@ impl BaseLatency {
         let mut all: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         for (at_us, arrival) in &history.arrivals {
             let Some(op) = arrival.op.and_then(|op| history.op(op)) else { continue };
-            if op.response().is_some_and(|answer| answer.wait_ms == 0) {
+            if op.response().is_some_and(|response| response.wait_ms == 0) {
                 all.entry(at_us / SPAN_US).or_default().push(at_us.saturating_sub(op.invoked_us));
             }
         }
-        let median = |mut ways: Vec<u64>| {
-            ways.sort_unstable();
-            ways[ways.len() / 2]
+        let median = |mut latencies: Vec<u64>| {
+            latencies.sort_unstable();
+            latencies[latencies.len() / 2]
         };
-        Self(all.into_iter().map(|(span, ways)| (span, median(ways))).collect())
+        Self(all.into_iter().map(|(span, latencies)| (span, median(latencies))).collect())
     }
 
     /// Returns whether the machine kept up with the load between two times.
     pub(super) fn is_low(&self, from_us: u64, to_us: u64) -> bool {
-        self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, way_us)| *way_us <= LATENCY_US_MAX)
+        self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, latency_us)| *latency_us <= LATENCY_US_MAX)
     }
 
     fn median_us_at(&self, at_us: u64) -> u64 {
@@ -64,7 +64,7 @@ impl BaseLatency {
 /// Returns the number of slots in use over time, capped at `slots`.
 pub(super) fn slot_usage<'a>(
     history: &RunHistory,
-    way: &BaseLatency,
+    base_latency: &BaseLatency,
     slots: u64,
     calls: impl Iterator<Item = &'a (u64, Arrival)>,
 ) -> Vec<SlotUsage> {
@@ -72,7 +72,11 @@ pub(super) fn slot_usage<'a>(
         let free_us = released_at_us(history, call);
         [
             (*at_us, 1),
-            (free_us.saturating_add(way.median_us_at(free_us) + history.header.distances.slot_turnaround_us()), -1),
+            (
+                free_us
+                    .saturating_add(base_latency.median_us_at(free_us) + history.header.distances.slot_turnaround_us()),
+                -1,
+            ),
         ]
     };
     let mut edges: Vec<(u64, i64)> = calls.flat_map(ends).collect();

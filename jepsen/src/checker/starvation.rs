@@ -17,13 +17,13 @@ const SLACK_US: u64 = 500_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "starvation",
-    claim: "nobody waits in vain while others pass who came once it had risen as far as one can, faults aside",
+    claim: "no fully aged request times out in the queue while later requests overtake it, excluding faults",
     check,
 };
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     let slack_us = SLACK_US + history.stall_us;
-    let mut refused = 0;
+    let mut rejected = 0;
     let mut problems = Vec::new();
     // A model without limits has no queue, so a rejection there means that the key reached a limit.
     let has_queue = |pool: &&Pool| pool.tokens_per_sec + pool.rps + pool.concurrent > 0;
@@ -38,21 +38,25 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             if chat.model != pool.name || chat.priority == 0 || !history.is_fault_free(op.invoked_us, ended_us) {
                 continue;
             }
-            refused += 1;
+            rejected += 1;
             let risen_us = op.invoked_us + u64::from(chat.priority - 1) * AGING_QUANTUM_MS * 1_000 + slack_us;
             let passed = |other: &&super::inversion::ServedRequest| {
                 other.priority > 0 && other.came_us > risen_us && other.admitted_us + slack_us < ended_us
             };
             let passed = served.iter().filter(passed).count();
             if passed > 0 {
-                problems.push(format!("{passed} others passed operation {} ({})", op.id, pool.name));
+                problems.push(format!("{passed} requests overtook operation {} ({})", op.id, pool.name));
             }
         }
     }
-    if refused == 0 {
-        return vec![Finding::new("starvation", Verdict::Skipped, "nobody waited in vain in calm")];
+    if rejected == 0 {
+        return vec![Finding::new("starvation", Verdict::Skipped, "no queue timeouts in fault-free periods")];
     }
-    vec![Finding::from_problems("starvation", &problems, format!("{refused} waited in vain in calm, passed by nobody"))]
+    vec![Finding::from_problems(
+        "starvation",
+        &problems,
+        format!("{rejected} queue timeouts in fault-free periods, none overtaken"),
+    )]
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "usage",
-    claim: "one ok row with the upstream's tokens per acknowledged reply, none twice, nothing under-counted",
+    claim: "each complete response has exactly one usage record with the upstream's tokens; none is undercounted",
     check,
 };
 
 fn check(history: &RunHistory) -> Vec<Finding> {
     if history.arrivals.is_empty() {
-        return vec![Finding::new("usage", Verdict::Skipped, "nothing arrived")];
+        return vec![Finding::new("usage", Verdict::Skipped, "no request reached the upstream")];
     }
     let rows = rows_by_request(history);
     let arrivals = arrivals_by_operation(history);
@@ -26,42 +26,47 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     let mut excused = 0;
     let lost_rows = history.lost_rows();
     for op in &history.ops {
-        let Some(answer) = op.response() else { continue };
+        let Some(response) = op.response() else { continue };
         let ended_us = op.ended_us.unwrap_or(0);
         if lost_rows.iter().any(|(node, span)| *node == op.node && span.contains(&ended_us)) {
             excused += 1;
             continue;
         }
-        let of_op = rows.get(answer.request_id.as_str()).map(Vec::as_slice).unwrap_or_default();
+        let of_op = rows.get(response.request_id.as_str()).map(Vec::as_slice).unwrap_or_default();
         let ok: Vec<_> = of_op.iter().filter(|row| row.status == "ok").collect();
-        let wrote = arrivals.get(&op.id).and_then(|all| all.iter().find(|arrival| arrival.status == 200));
+        let upstream_call = arrivals.get(&op.id).and_then(|all| all.iter().find(|arrival| arrival.status == 200));
         let lost = of_op.iter().find(|row| row.status == "lost").map(|row| row.charged_tokens);
         if history.disk_failed(op.node, op.ended_us.unwrap_or(0))
-            && lost.is_some_and(|charged| wrote.is_some_and(|wrote| wrote.tokens(PROMPT_TOKENS) <= charged))
+            && lost.is_some_and(|charged| {
+                upstream_call.is_some_and(|upstream_call| upstream_call.tokens(PROMPT_TOKENS) <= charged)
+            })
         {
             // If the journal accepts no more records, the next start charges the attempt in full.
             excused += 1;
             continue;
         }
         acknowledged += 1;
-        match (ok.as_slice(), wrote) {
-            ([row], Some(wrote)) => {
-                let tokens = wrote.tokens(PROMPT_TOKENS);
+        match (ok.as_slice(), upstream_call) {
+            ([row], Some(upstream_call)) => {
+                let tokens = upstream_call.tokens(PROMPT_TOKENS);
                 // If the upstream reports no usage, the gateway uses its own count, which differs.
-                if wrote.has_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
-                    let id = &answer.request_id;
-                    problems.push(format!("{id} is charged {} tokens, the upstream used {tokens}", row.charged_tokens));
+                if upstream_call.has_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
+                    let id = &response.request_id;
+                    problems.push(format!(
+                        "{id} was charged {} tokens, but the upstream used {tokens}",
+                        row.charged_tokens
+                    ));
                 }
             }
             (rows, Some(_)) => {
                 problems.push(format!(
-                    "operation {} ({}) has {} rows of status ok",
+                    "operation {} ({}) has {} usage records with status ok",
                     op.id,
-                    answer.request_id,
+                    response.request_id,
                     rows.len()
                 ));
             }
-            (_, None) => problems.push(format!("operation {} was answered but never arrived upstream", op.id)),
+            (_, None) => problems.push(format!("operation {} got a response but never reached the upstream", op.id)),
         }
     }
     // The ledger has charged the journal records that a power failure loses, so the usage records may total less.
@@ -69,21 +74,26 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     let charged: u64 = history.rows.iter().map(|row| row.charged_tokens).sum();
     let used: u64 = history.arrivals.iter().map(|(_, arrival)| known_tokens(arrival)).sum();
     if charged < used && !lost_rows {
-        problems.push(format!("{charged} tokens are charged, the upstream used {used}"));
+        problems.push(format!("{charged} tokens were charged, but the upstream used {used}"));
     }
     if history.rows.len() < history.arrivals.len() && !lost_rows {
-        problems.push(format!("{} calls arrived, there are {} rows", history.arrivals.len(), history.rows.len()));
+        problems.push(format!(
+            "{} requests reached the upstream, but there are only {} usage records",
+            history.arrivals.len(),
+            history.rows.len()
+        ));
     }
     let count = |status: &str| history.rows.iter().filter(|row| row.status == status).count();
-    let said = format!(
-        "{acknowledged} acknowledged ({excused} more that a disk took), {} calls, {} rows ({} ok, {} cut, {} lost); {charged} tokens charged, {used} used",
+    let summary = format!(
+        "{acknowledged} complete responses ({excused} more excused by disk faults), {} upstream requests, \
+         {} usage records ({} ok, {} cut, {} lost); {charged} tokens charged, {used} used",
         history.arrivals.len(),
         history.rows.len(),
         count("ok"),
         count("cut"),
         count("lost"),
     );
-    vec![Finding::from_problems("usage", &problems, said)]
+    vec![Finding::from_problems("usage", &problems, summary)]
 }
 
 fn rows_by_request(history: &RunHistory) -> BTreeMap<&str, Vec<&Row>> {
@@ -112,7 +122,7 @@ fn known_tokens(arrival: &Arrival) -> u64 {
 fn find_duplicates(history: &RunHistory) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let repeated = history.rows.iter().filter(|row| !seen.insert(&row.request_id));
-    repeated.map(|row| format!("row {} is there twice", row.request_id)).collect()
+    repeated.map(|row| format!("usage record {} is duplicated", row.request_id)).collect()
 }
 
 #[cfg(test)]

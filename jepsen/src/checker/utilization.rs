@@ -33,7 +33,7 @@ const UPSTREAM: &str = "upstream";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "useful",
-    claim: "at least 95 % of what a contended limit allows is served, also while a minority is gone, and 5 s after any fault",
+    claim: "at least 95% of a contended limit is served, even with a minority down, and from 5 s after any fault",
     check,
 };
 
@@ -96,24 +96,25 @@ fn check(history: &RunHistory) -> Vec<Finding> {
 fn check_limit(name: &str, shares: &[Share]) -> Finding {
     // The window after one fault can be the same as the window before the next fault.
     let is_new = |place: usize| shares[..place].iter().all(|other| other.window != shares[place].window);
-    let promised = shares.iter().enumerate().filter(|(place, share)| share.is_promised && is_new(*place));
-    let promised = promised.map(|(_, share)| share);
-    let told: Vec<(&Share, f64)> = promised.clone().filter_map(|share| Some((share, share.judged?))).collect();
-    let unknown = promised.count() - told.len();
-    let Some((_, lowest)) = told.iter().copied().min_by(|one, other| one.1.total_cmp(&other.1)) else {
-        return Finding::new(name, Verdict::Skipped, format!("unknown: none of {unknown} windows tells a share"));
+    let guaranteed = shares.iter().enumerate().filter(|(place, share)| share.is_promised && is_new(*place));
+    let guaranteed = guaranteed.map(|(_, share)| share);
+    let measured: Vec<(&Share, f64)> = guaranteed.clone().filter_map(|share| Some((share, share.judged?))).collect();
+    let unknown = guaranteed.count() - measured.len();
+    let Some((_, lowest)) = measured.iter().copied().min_by(|one, other| one.1.total_cmp(&other.1)) else {
+        return Finding::new(name, Verdict::Skipped, format!("unknown: none of {unknown} windows could be measured"));
     };
     let problem = |(share, percent): &(&Share, f64)| {
         let phase = format!("{:?}", share.phase).to_lowercase();
         let (from_us, to_us) = share.window;
         let length_s = (to_us - from_us) as f64 / 1e6;
-        format!("{percent:.0} % {phase} {} ({length_s:.1} s from {from_us} us)", share.nemesis)
+        format!("{percent:.0}% {phase} {} ({length_s:.1} s from {from_us} us)", share.nemesis)
     };
-    let problems: Vec<String> = told.iter().filter(|(_, percent)| *percent < GUARANTEED_PERCENT).map(problem).collect();
+    let problems: Vec<String> =
+        measured.iter().filter(|(_, percent)| *percent < GUARANTEED_PERCENT).map(problem).collect();
     Finding::from_problems(
         name,
         &problems,
-        format!("with one request more at least {lowest:.0} % in {} windows; {unknown} unknown", told.len()),
+        format!("at least {lowest:.0}% in {} windows (tolerance: one request); {unknown} unknown", measured.len()),
     )
 }
 
@@ -122,7 +123,7 @@ fn check_limit(name: &str, shares: &[Share]) -> Finding {
 pub(crate) fn shares(history: &RunHistory) -> Vec<Share> {
     let limits = LimitUsage::measure_all(history);
     let mut shares = Vec::new();
-    let mut add = |nemesis: &str, phase, window: Option<(u64, u64)>, is_promised| {
+    let mut add = |nemesis: &str, phase, window: Option<(u64, u64)>, is_guaranteed| {
         let window = window.filter(|(from_us, to_us)| from_us < to_us);
         let elections = window.map_or(0, |window| elections(history, window));
         // A longer election outlasts what the buckets can save up, so the extra time is taken off for every kind of limit.
@@ -145,7 +146,7 @@ pub(crate) fn shares(history: &RunHistory) -> Vec<Share> {
                         .percent(window, off_us(limit.kind))
                         .map(|percent| percent + limit.largest_request_percent(window))
                 }),
-                is_promised,
+                is_promised: is_guaranteed,
             });
         }
     };
@@ -211,8 +212,8 @@ fn has_healthy_majority(history: &RunHistory, fault: &Fault) -> bool {
 /// Returns the number of elections between two times, based on the terms that the nodes reported.
 fn elections(history: &RunHistory, (from_us, to_us): (u64, u64)) -> u64 {
     let term = |until_us| {
-        let told = history.states.iter().take_while(|(at_us, _)| *at_us <= until_us);
-        told.map(|(_, state)| state.term).max().unwrap_or(0)
+        let states = history.states.iter().take_while(|(at_us, _)| *at_us <= until_us);
+        states.map(|(_, state)| state.term).max().unwrap_or(0)
     };
     term(to_us) - term(from_us)
 }

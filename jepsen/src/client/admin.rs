@@ -73,7 +73,7 @@ impl Admin {
             if status == 200 {
                 return Ok(reply);
             }
-            anyhow::ensure!(status == 503 && Instant::now() < until, "{path} says {status}: {reply}");
+            anyhow::ensure!(status == 503 && Instant::now() < until, "{path} returned {status}: {reply}");
             sleep(RETRY_DELAY).await;
         }
     }
@@ -93,7 +93,7 @@ impl Admin {
     /// Returns an error if [`Admin::create_key`] would.
     pub(crate) async fn create_key_at(&self, node: &Node, fields: &Value) -> anyhow::Result<Secret> {
         let (status, reply) = self.request(node, reqwest::Method::POST, "/keys", Some(fields)).await?;
-        anyhow::ensure!((200..300).contains(&status), "no key was made: {status} {reply}");
+        anyhow::ensure!((200..300).contains(&status), "cannot create a key: {status} {reply}");
         let key = find_key(&reply).with_context(|| format!("no key in {reply}"))?;
         let id = reply["id"].as_str().with_context(|| format!("no id in {reply}"))?.to_owned();
         Ok(Secret { key, id })
@@ -109,7 +109,7 @@ impl Admin {
         set_limits(&mut fields, owner);
         let (status, reply) =
             self.request(node, reqwest::Method::POST, &format!("/{}s", owner.kind), Some(&fields)).await?;
-        anyhow::ensure!((200..300).contains(&status), "{} was not made: {status} {reply}", owner.title());
+        anyhow::ensure!((200..300).contains(&status), "cannot create {}: {status} {reply}", owner.title());
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl Admin {
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
             Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Err(_) => Outcome::Unknown("broken off".to_owned()),
+            Err(_) => Outcome::Unknown("interrupted".to_owned()),
         }
     }
 
@@ -132,7 +132,7 @@ impl Admin {
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
             Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Err(_) => Outcome::Unknown("broken off".to_owned()),
+            Err(_) => Outcome::Unknown("interrupted".to_owned()),
         }
     }
 
@@ -158,7 +158,7 @@ impl Admin {
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
             Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Err(_) => Outcome::Unknown("broken off".to_owned()),
+            Err(_) => Outcome::Unknown("interrupted".to_owned()),
         }
     }
 
@@ -170,11 +170,11 @@ impl Admin {
                     let value = reply["limits"][register.field.as_str()].as_u64().unwrap_or(0);
                     Outcome::Ok(Held::Limit { value, version })
                 }
-                None => Outcome::Fail("no limits in the reply".to_owned()),
+                None => Outcome::Fail("no limits in the response".to_owned()),
             },
             Ok((status, _)) => Outcome::Fail(status.to_string()),
             Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Err(_) => Outcome::Fail("broken off".to_owned()),
+            Err(_) => Outcome::Fail("interrupted".to_owned()),
         }
     }
 
@@ -189,7 +189,7 @@ impl Admin {
             let path = format!("/usage?limit={PAGE_SIZE}{after}");
             let reply = self.read(&path).await?;
             let page: Vec<Row> =
-                serde_json::from_value(reply["usage"].clone()).context("usage rows of another form")?;
+                serde_json::from_value(reply["usage"].clone()).context("unexpected format of usage records")?;
             let is_last = page.len() < PAGE_SIZE;
             rows.extend(page);
             if is_last {
@@ -204,9 +204,10 @@ impl Admin {
     /// Returns an error if the node does not respond.
     pub(crate) async fn state(&self, node: &Node) -> anyhow::Result<NodeState> {
         let (status, reply) = self.request(node, reqwest::Method::GET, "/cluster", None).await?;
-        anyhow::ensure!(status == 200, "no state of the group: {status} {reply}");
+        anyhow::ensure!(status == 200, "cannot read the cluster status: {status} {reply}");
         let number = |field: &str| reply[field].as_u64();
-        let own = reply["nodes"].as_array().and_then(|nodes| nodes.iter().find(|own| own["id"] == node.member()));
+        let own_entry =
+            reply["nodes"].as_array().and_then(|nodes| nodes.iter().find(|own_entry| own_entry["id"] == node.member()));
         Ok(NodeState {
             node: node.id,
             leader: number("leader_id")
@@ -214,8 +215,8 @@ impl Admin {
                 .map(|node| node.id),
             term: number("term").unwrap_or(0),
             applied_index: number("applied_index").unwrap_or(0),
-            digest_index: own.and_then(|own| own["digest_index"].as_u64()).unwrap_or(0),
-            digest: own.and_then(|own| own["digest"].as_str()).map(str::to_owned),
+            digest_index: own_entry.and_then(|own_entry| own_entry["digest_index"].as_u64()).unwrap_or(0),
+            digest: own_entry.and_then(|own_entry| own_entry["digest"].as_str()).map(str::to_owned),
             ..NodeState::default()
         })
     }
@@ -239,11 +240,11 @@ impl Admin {
             .error_for_status()?
             .text()
             .await?;
-        let taken = |line: &&str| {
+        let is_outstanding = |line: &&str| {
             let is_of_interest = OUTSTANDING_METRICS.iter().any(|name| line.starts_with(name));
             is_of_interest && line.rsplit_once(' ').is_some_and(|(_, value)| value.parse() != Ok(0.0))
         };
-        Ok(text.lines().filter(taken).map(str::to_owned).collect())
+        Ok(text.lines().filter(is_outstanding).map(str::to_owned).collect())
     }
 }
 

@@ -80,7 +80,7 @@ impl ChatClient {
         let messages = json!([{"role": "user", "content": text(0)}]);
         let body = json!({"model": model, "max_tokens": 1, "messages": messages});
         let until = Instant::now() + REQUEST_TIMEOUT;
-        let said = loop {
+        let rejection = loop {
             let request = self
                 .http
                 .post(format!("http://{}/v1/chat/completions", node.http))
@@ -94,15 +94,15 @@ impl ChatClient {
             if left.iter().all(Option::is_some) {
                 return Ok(left);
             }
-            let said = format_rejection(reply.status().as_u16(), &reply.bytes().await?);
+            let rejection = format_rejection(reply.status().as_u16(), &reply.bytes().await?);
             // The key may have just exhausted its rate limit.
-            if said != "429 rate_limit_exceeded" || Instant::now() > until {
-                break said;
+            if rejection != "429 rate_limit_exceeded" || Instant::now() > until {
+                break rejection;
             }
             sleep(RETRY_DELAY).await;
         };
-        let is_spent = ["429 insufficient_quota", "402 session_budget_spent"].contains(&said.as_str());
-        anyhow::ensure!(is_spent, "a reply of {said} says nothing of the quota");
+        let is_spent = ["429 insufficient_quota", "402 session_budget_spent"].contains(&rejection.as_str());
+        anyhow::ensure!(is_spent, "the response ({rejection}) does not show the remaining quota");
         Ok(vec![None; headers.len()])
     }
 
@@ -133,16 +133,16 @@ impl ChatClient {
             let headers = reply.headers().clone();
             Ok::<_, reqwest::Error>((status, headers, reply.bytes().await?))
         };
-        let patience = chat.leaves_ms.map_or(REQUEST_TIMEOUT, Duration::from_millis);
-        match tokio::time::timeout(patience, exchange).await {
+        let timeout = chat.leaves_ms.map_or(REQUEST_TIMEOUT, Duration::from_millis);
+        match tokio::time::timeout(timeout, exchange).await {
             Err(_) if chat.leaves_ms.is_some() => Outcome::Unknown("left".to_owned()),
             Err(_) => Outcome::Unknown("timeout".to_owned()),
             // Nothing was sent.
             Ok(Err(error)) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
-            Ok(Err(_)) => Outcome::Unknown("broken off".to_owned()),
+            Ok(Err(_)) => Outcome::Unknown("interrupted".to_owned()),
             Ok(Ok((200, headers, body))) => {
                 if chat.stream && !body.trim_ascii_end().ends_with(b"data: [DONE]") {
-                    return Outcome::Unknown("the stream was cut".to_owned());
+                    return Outcome::Unknown("the stream was truncated".to_owned());
                 }
                 Outcome::Ok(Value::Chat(response_metadata(&headers)))
             }

@@ -109,6 +109,6 @@ mod tests {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(std::time::Duration::from_secs(5), is_free).await.expect("the block is given back");
+        tokio::time::timeout(std::time::Duration::from_secs(5), is_free).await.expect("the block is released");
     }
 }

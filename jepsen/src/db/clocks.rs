@@ -86,12 +86,12 @@ impl Clocks {
 
     async fn wait_until_applied(&self, off: ClockSkew) -> anyhow::Result<()> {
         for _ in 0..POLLS_MAX {
-            if std::fs::read_to_string(self.path.with_extension("heard")).is_ok_and(|heard| heard == text(off)) {
+            if std::fs::read_to_string(self.path.with_extension("heard")).is_ok_and(|applied| applied == text(off)) {
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        ensure!(false, "the gateway does not go by its new clocks");
+        ensure!(false, "the gateway did not apply the clock change");
         Ok(())
     }
 }

@@ -100,7 +100,7 @@ impl Binaries {
         let program = |name: &str| {
             let path = dir.join(name);
             let path = path.canonicalize();
-            path.with_context(|| format!("there is no {name} in {}: build it, or name --bin-dir", dir.display()))
+            path.with_context(|| format!("there is no {name} in {}: build it, or pass --bin-dir", dir.display()))
         };
         let previous = program("gatewayd-previous").ok();
         let gateway = dir.canonicalize()?.join("gateway");
@@ -113,21 +113,21 @@ pub(super) fn node_file(
     setup: &Setup,
     dir: &Path,
     id: u64,
-    (home, fabric): (&AddressBlock, &Fabric),
+    (addresses, fabric): (&AddressBlock, &Fabric),
     external: &ExternalLinks,
     pools: &[Pool],
 ) -> String {
     let mut text = String::new();
     let data = dir.join(format!("n{id}"));
-    let members: Vec<String> = (1..=setup.nodes).map(|id| format!("\"{id}={}\"", home.peer(id))).collect();
+    let members: Vec<String> = (1..=setup.nodes).map(|id| format!("\"{id}={}\"", addresses.peer(id))).collect();
     let members = if setup.nodes == 1 { String::new() } else { members.join(", ") };
     // A replacement member has the ID of its predecessor plus the number of nodes.
-    let ways = (1..=setup.nodes * GENERATIONS).filter_map(|member| {
-        let way = fabric.dial_address(id, (member - 1) % setup.nodes + 1)?;
-        Some(format!("\"{member}={way}\""))
+    let dial_entries = (1..=setup.nodes * GENERATIONS).filter_map(|member| {
+        let dial_address = fabric.dial_address(id, (member - 1) % setup.nodes + 1)?;
+        Some(format!("\"{member}={dial_address}\""))
     });
-    let ways: Vec<String> = ways.collect();
-    let via = if ways.is_empty() { String::new() } else { format!("via = [{}]\n", ways.join(", ")) };
+    let dial_entries: Vec<String> = dial_entries.collect();
+    let via = if dial_entries.is_empty() { String::new() } else { format!("via = [{}]\n", dial_entries.join(", ")) };
     let tls = fabric.certificates().map_or_else(String::new, |dir| {
         let file = |name: String| dir.join(name).display().to_string();
         let cert = file(format!("node-{id}.pem"));
@@ -147,8 +147,8 @@ pub(super) fn node_file(
          [scheduling]\nqueue_timeout_ms = {QUEUE_TIMEOUT_MS}\naging_quantum_ms = {AGING_QUANTUM_MS}\n\
          priority_enabled = {priorities}\n\n\
          [circuit]\nopen_ms = 1500\n\n[quotas]\ntime_zone = \"{zone}\"\n\n[provider.local]\nenabled = true\n",
-        http = home.http(id),
-        peer = home.peer(id),
+        http = addresses.http(id),
+        peer = addresses.peer(id),
         snapshots = setup.snapshot_entries,
         priorities = setup.sabotage.as_deref() != Some(NO_PRIORITY),
         zone = noon_time_zone(),

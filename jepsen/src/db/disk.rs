@@ -58,7 +58,7 @@ pub(super) fn build(dir: &Path) -> anyhow::Result<PathBuf> {
     let shim = dir.join("disk.so");
     fs::write(&source, SOURCE)?;
     let built = Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&shim).arg(&source).status()?;
-    ensure!(built.success(), "cc does not build the disk layer");
+    ensure!(built.success(), "cc failed to compile the disk shim");
     Ok(shim)
 }
 
@@ -69,13 +69,13 @@ impl Disk {
     /// # Errors
     /// Returns an error if the control files cannot be created.
     pub(super) fn new(shim: &Path, data: &Path) -> anyhow::Result<Self> {
-        let beside = |ending: &str| data.with_extension(ending);
+        let sibling_path = |ending: &str| data.with_extension(ending);
         let disk = Self {
             shim: shim.to_owned(),
             data: data.to_owned(),
-            control: beside("disk"),
-            undo: beside("undo"),
-            boot_id: beside("boot"),
+            control: sibling_path("disk"),
+            undo: sibling_path("undo"),
+            boot_id: sibling_path("boot"),
         };
         fs::write(&disk.control, [0; CONTROL_BYTES as usize])?;
         fs::write(&disk.boot_id, "boot-1\n")?;
@@ -103,8 +103,8 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if the control file cannot be written.
-    pub(crate) fn set(&self, trouble: DiskFault) -> anyhow::Result<()> {
-        let (mode, ms) = match trouble {
+    pub(crate) fn set(&self, fault_kind: DiskFault) -> anyhow::Result<()> {
+        let (mode, ms) = match fault_kind {
             DiskFault::None => (0_u32, 0),
             DiskFault::SlowSync(ms) => (1, ms),
             DiskFault::SyncFails => (2, 0),
@@ -121,7 +121,8 @@ impl Disk {
     /// Returns an error if the control file cannot be read.
     pub(crate) fn fault_count(&self) -> anyhow::Result<u64> {
         let bytes = fs::read(&self.control)?;
-        let count = bytes.get(8..16).and_then(|bytes| bytes.try_into().ok()).context("the switch is cut short")?;
+        let count =
+            bytes.get(8..16).and_then(|bytes| bytes.try_into().ok()).context("the disk control file is truncated")?;
         Ok(u64::from_ne_bytes(count))
     }
 
@@ -134,7 +135,7 @@ impl Disk {
         Ok(fs::create_dir_all(&self.undo)?)
     }
 
-    /// Returns the undo logs of all starts since the last `forget`, in order.
+    /// Returns the undo logs of all starts since [`Self::discard_undo_logs`] was last called, in order.
     fn logs(&self) -> Vec<PathBuf> {
         let mut logs: Vec<PathBuf> =
             fs::read_dir(&self.undo).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -147,7 +148,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns an error if a file cannot be modified.
-    pub(crate) fn lose_power(&self, chance: &mut Rng) -> anyhow::Result<usize> {
+    pub(crate) fn lose_power(&self, rng: &mut Rng) -> anyhow::Result<usize> {
         let lives: Vec<Vec<Record>> =
             self.logs().iter().map(|log| Ok(read(&fs::read(log)?))).collect::<std::io::Result<_>>()?;
         let mut files = BTreeMap::new();
@@ -155,7 +156,7 @@ impl Disk {
         let mut lost = 0;
         for (inode, writes) in unsynced_writes(&lives) {
             let Some(path) = files.get(&inode) else { continue };
-            let kept = if chance.one_in(2) { 0 } else { chance.range(0, writes.len() as u64) };
+            let kept = if rng.one_in(2) { 0 } else { rng.range(0, writes.len() as u64) };
             let kept = usize::try_from(kept).unwrap_or(0);
             let file = OpenOptions::new().write(true).open(path)?;
             for record in writes[kept..].iter().rev() {
@@ -165,7 +166,7 @@ impl Disk {
             }
         }
         self.discard_undo_logs()?;
-        fs::write(&self.boot_id, format!("boot-{}\n", chance.range(2, u64::MAX)))?;
+        fs::write(&self.boot_id, format!("boot-{}\n", rng.range(2, u64::MAX)))?;
         Ok(lost)
     }
 }
@@ -201,16 +202,16 @@ fn read(bytes: &[u8]) -> Vec<Record> {
 /// start of the gateway.
 fn unsynced_writes(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
     let mut open: BTreeMap<u64, Vec<(usize, &Record)>> = BTreeMap::new();
-    let mut begun = BTreeMap::new();
+    let mut started_syncs = BTreeMap::new();
     let records = lives.iter().enumerate().flat_map(|(life, records)| records.iter().map(move |record| (life, record)));
     for (place, (life, record)) in records.enumerate() {
         let writes = open.entry(record.inode).or_default();
         match record.kind {
             b'w' => writes.push((place, record)),
             b'c' => writes.clear(),
-            b's' => drop(begun.insert((life, record.place), place)),
+            b's' => drop(started_syncs.insert((life, record.place), place)),
             _ => {
-                let from = begun.remove(&(life, record.place)).unwrap_or(0);
+                let from = started_syncs.remove(&(life, record.place)).unwrap_or(0);
                 writes.retain(|(place, _)| *place > from);
             }
         }

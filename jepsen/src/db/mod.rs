@@ -70,26 +70,26 @@ impl Db {
     /// # Errors
     /// Returns an error if a process does not start. This is a failure of the harness or the machine, not a verdict.
     pub(crate) async fn start(setup: &Setup, dir: &Path, pools: &[Pool]) -> anyhow::Result<Self> {
-        let home =
+        let addresses =
             if fabric::is_inside() { AddressBlock::for_private_network() } else { AddressBlock::claim().await? };
-        let fabric = Fabric::open(setup, &home, dir).await?;
-        let external = Arc::new(ExternalLinks::open(setup, &home, dir)?);
+        let fabric = Fabric::open(setup, &addresses, dir).await?;
+        let external = Arc::new(ExternalLinks::open(setup, &addresses, dir)?);
         let tls = setup.tls.then_some(&external.certificates);
-        let upstream = Upstream::start(&setup.binaries, dir, &home, pools).await?;
-        let postgres = if setup.with_postgres { Some(Server::postgres(dir, &home, tls).await?) } else { None };
-        let redis = if setup.with_redis { Some(Server::redis(dir, &home).await?) } else { None };
+        let upstream = Upstream::start(&setup.binaries, dir, &addresses, pools).await?;
+        let postgres = if setup.with_postgres { Some(Server::postgres(dir, &addresses, tls).await?) } else { None };
+        let redis = if setup.with_redis { Some(Server::redis(dir, &addresses).await?) } else { None };
         let shim = if setup.with_disks { Some(disk::build(dir)?) } else { None };
         let mut nodes = Vec::new();
         for id in 1..=setup.nodes {
-            nodes.push(Arc::new(Node::new(setup, dir, id, (&home, &fabric), &external, pools, shim.as_deref())?));
+            nodes.push(Arc::new(Node::new(setup, dir, id, (&addresses, &fabric), &external, pools, shim.as_deref())?));
         }
         let binaries = setup.binaries.clone();
-        let db = Self { binaries, nodes, upstream, postgres, redis, fabric, external, home };
+        let db = Self { binaries, nodes, upstream, postgres, redis, fabric, external, home: addresses };
         // Start the nodes concurrently, because the first node of three is not ready until a second node is running.
         let starts: Vec<_> =
             db.nodes.iter().cloned().map(|node| tokio::spawn(async move { node.start().await })).collect();
         for start in starts {
-            start.await.context("a start of a node broke off")??;
+            start.await.context("a node's startup task failed")??;
         }
         Ok(db)
     }
@@ -108,8 +108,8 @@ impl Db {
     pub(crate) async fn leader(&self) -> Option<u64> {
         let admin = self.admin();
         for node in &self.nodes {
-            let asked = tokio::time::timeout(RESPONSE_TIMEOUT, admin.state(node)).await;
-            if let Ok(Ok(NodeState { leader: Some(leader), .. })) = asked {
+            let query = tokio::time::timeout(RESPONSE_TIMEOUT, admin.state(node)).await;
+            if let Ok(Ok(NodeState { leader: Some(leader), .. })) = query {
                 return Some(leader);
             }
         }

@@ -29,7 +29,7 @@ pub(crate) struct EarlyExit {
 impl std::fmt::Display for EarlyExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { node, status, log } = self;
-        write!(f, "node {node} ended with {status} before it served:\n{log}")
+        write!(f, "node {node} exited with {status} before it was ready:\n{log}")
     }
 }
 
@@ -71,13 +71,13 @@ impl Node {
         setup: &Setup,
         dir: &Path,
         id: u64,
-        (home, fabric): (&AddressBlock, &Fabric),
+        (addresses, fabric): (&AddressBlock, &Fabric),
         external: &ExternalLinks,
         pools: &[Pool],
         shim: Option<&Path>,
     ) -> anyhow::Result<Self> {
         let file = dir.join(format!("n{id}.toml"));
-        let text = node_file(setup, dir, id, (home, fabric), external, pools);
+        let text = node_file(setup, dir, id, (addresses, fabric), external, pools);
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
         let data = dir.join(format!("n{id}"));
         let disk = shim.map(|shim| Disk::new(shim, &data)).transpose()?;
@@ -96,8 +96,8 @@ impl Node {
             log: dir.join(format!("n{id}.log")),
             keeps_stdin: false,
         };
-        let http = home.http(id);
-        let peer = home.peer(id);
+        let http = addresses.http(id);
+        let peer = addresses.peer(id);
         let program = parking_lot::Mutex::new(launch.program.clone());
         Ok(Self {
             id,
@@ -120,7 +120,7 @@ impl Node {
     /// # Errors
     /// Returns an error if the run has no simulated disks.
     pub(crate) fn disk(&self) -> anyhow::Result<&Disk> {
-        self.disk.as_ref().context("the disks of this run cannot fail")
+        self.disk.as_ref().context("this run has no simulated disks")
     }
 
     /// Returns the node's member ID in the cluster.
@@ -247,7 +247,7 @@ impl Node {
     /// # Errors
     /// Returns an error if the node exits or is not ready in time, as for [`Node::start`].
     pub(crate) async fn wait_ready(&self) -> anyhow::Result<()> {
-        let began_us = clock::boot_us();
+        let started_us = clock::boot_us();
         loop {
             if self.ready_file().exists() {
                 return Ok(());
@@ -255,8 +255,8 @@ impl Node {
             if let Some(status) = self.exit_status().await? {
                 return Err(EarlyExit { node: self.id, status, log: self.log_tail() }.into());
             }
-            if clock::since(began_us) > READY_TIMEOUT {
-                bail!("node {} did not serve within {READY_TIMEOUT:?}:\n{}", self.id, self.log_tail());
+            if clock::since(started_us) > READY_TIMEOUT {
+                bail!("node {} was not ready within {READY_TIMEOUT:?}:\n{}", self.id, self.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -279,8 +279,8 @@ impl Node {
     /// Returns an error if the node is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut guard = self.child.lock().await;
-        let child = guard.as_mut().with_context(|| format!("node {} does not run", self.id))?;
-        anyhow::ensure!(child.try_wait()?.is_none(), "node {} had ended by itself", self.id);
+        let child = guard.as_mut().with_context(|| format!("node {} is not running", self.id))?;
+        anyhow::ensure!(child.try_wait()?.is_none(), "node {} had already exited", self.id);
         child.kill().await?;
         *guard = None;
         Ok(())
@@ -292,18 +292,18 @@ impl Node {
     /// Returns an error if the node is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
-        signal(child.as_ref().with_context(|| format!("node {} does not run", self.id))?, number)
+        signal(child.as_ref().with_context(|| format!("node {} is not running", self.id))?, number)
     }
 
     /// Waits until the node exits on its own.
     ///
     /// # Errors
     /// Returns an error if the node is not running or does not exit in time.
-    pub(crate) async fn wait_exit(&self, patience: Duration) -> anyhow::Result<ExitStatus> {
+    pub(crate) async fn wait_exit(&self, timeout: Duration) -> anyhow::Result<ExitStatus> {
         let mut guard = self.child.lock().await;
-        let child = guard.as_mut().with_context(|| format!("node {} does not run", self.id))?;
-        let ended = tokio::time::timeout(patience, child.wait()).await;
-        let status = ended.with_context(|| format!("node {} did not end within {patience:?}", self.id))??;
+        let child = guard.as_mut().with_context(|| format!("node {} is not running", self.id))?;
+        let ended = tokio::time::timeout(timeout, child.wait()).await;
+        let status = ended.with_context(|| format!("node {} did not exit within {timeout:?}", self.id))??;
         *guard = None;
         Ok(status)
     }

@@ -42,10 +42,10 @@ impl Launch {
     ///
     /// # Errors
     /// Returns an error if the process cannot be started or times out.
-    pub(crate) async fn output(&self, patience: Duration) -> anyhow::Result<Output> {
+    pub(crate) async fn output(&self, timeout: Duration) -> anyhow::Result<Output> {
         let program = self.program.display();
-        let ended = tokio::time::timeout(patience, self.command().stdin(Stdio::null()).output()).await;
-        let ended = ended.with_context(|| format!("{program} did not end within {patience:?}"))?;
+        let ended = tokio::time::timeout(timeout, self.command().stdin(Stdio::null()).output()).await;
+        let ended = ended.with_context(|| format!("{program} did not exit within {timeout:?}"))?;
         ended.with_context(|| format!("cannot run {program}"))
     }
 
@@ -78,7 +78,7 @@ impl Launch {
 /// Returns an error if the process has exited.
 pub(crate) fn signal(child: &Child, signal: Signal) -> anyhow::Result<()> {
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-    Ok(kill_process(pid.context("the process is gone")?, signal)?)
+    Ok(kill_process(pid.context("the process has exited")?, signal)?)
 }
 
 fn setpriv() -> Option<&'static Path> {

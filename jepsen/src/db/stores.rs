@@ -61,9 +61,10 @@ pub(crate) fn redis_skip_reason() -> Option<String> {
 /// Returns the reason why PostgreSQL cannot run on this machine, if any.
 pub(crate) fn postgres_skip_reason() -> Option<String> {
     if !can_run("postgres") || !can_run("initdb") {
-        return Some("postgres and initdb are not in the path".to_owned());
+        return Some("postgres and initdb are not in PATH".to_owned());
     }
-    (rustix::process::geteuid().is_root() && !can_run("setpriv")).then(|| "as root it needs setpriv".to_owned())
+    (rustix::process::geteuid().is_root() && !can_run("setpriv"))
+        .then(|| "PostgreSQL needs setpriv when run as root".to_owned())
 }
 
 fn can_run(program: &str) -> bool {
@@ -84,8 +85,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub(super) async fn redis(dir: &Path, home: &AddressBlock) -> anyhow::Result<Self> {
-        let address = home.redis();
+    pub(super) async fn redis(dir: &Path, addresses: &AddressBlock) -> anyhow::Result<Self> {
+        let address = addresses.redis();
         let args =
             ["--save", "", "--appendonly", "no", "--protected-mode", "no", "--bind"].map(str::to_owned).into_iter();
         let args = args.chain([address.ip().to_string(), "--port".to_owned(), address.port().to_string()]);
@@ -104,28 +105,32 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the server does not start.
-    pub(super) async fn postgres(dir: &Path, home: &AddressBlock, tls: Option<&Certificates>) -> anyhow::Result<Self> {
-        let address = home.postgres();
+    pub(super) async fn postgres(
+        dir: &Path,
+        addresses: &AddressBlock,
+        tls: Option<&Certificates>,
+    ) -> anyhow::Result<Self> {
+        let address = addresses.postgres();
         let folder = temporary_dir();
         std::fs::create_dir_all(&folder)?;
         let data = folder.join("data");
         let is_root = rustix::process::geteuid().is_root();
         if is_root {
             let given = Command::new("chown").arg(OWNER).arg(&folder).status()?;
-            ensure!(given.success(), "the folder cannot be given to {OWNER}");
+            ensure!(given.success(), "cannot change the folder's owner to {OWNER}");
         }
         // Drop root privileges, because PostgreSQL does not run with them.
         let drop_rights =
             ["setpriv", "--reuid", OWNER, "--regid", OWNER, "--clear-groups", "--pdeathsig", "KILL", "--"];
         let prefix: Vec<String> = if is_root { drop_rights.map(str::to_owned).into() } else { vec!["env".to_owned()] };
-        let mut made = Command::new(&prefix[0]);
-        made.args(&prefix[1..]).args(["initdb", "-A", "trust", "-U", OWNER, "--no-sync", "-D"]).arg(&data);
+        let mut initdb = Command::new(&prefix[0]);
+        initdb.args(&prefix[1..]).args(["initdb", "-A", "trust", "-U", OWNER, "--no-sync", "-D"]).arg(&data);
         if tls.is_some() {
             std::fs::write(folder.join("password"), PASSWORD)?;
-            made.arg("--pwfile").arg(folder.join("password"));
+            initdb.arg("--pwfile").arg(folder.join("password"));
         }
-        let made = made.current_dir(&folder).stdout(Stdio::null()).stderr(Stdio::null()).status()?;
-        ensure!(made.success(), "initdb failed");
+        let initdb = initdb.current_dir(&folder).stdout(Stdio::null()).stderr(Stdio::null()).status()?;
+        ensure!(initdb.success(), "initdb failed");
         // Nodes in network namespaces connect from non-loopback addresses. No other host can reach the server.
         let mut allowed = OpenOptions::new().append(true).open(data.join("pg_hba.conf"))?;
         writeln!(allowed, "host all all 0.0.0.0/0 trust")?;
@@ -158,10 +163,11 @@ impl Server {
     /// # Errors
     /// Returns an error if the database is already in the requested state or a folder cannot be renamed.
     pub(crate) fn set_empty(&self, is_empty: bool) -> anyhow::Result<()> {
-        let [data, empty, own] = ["data", "empty", "own"].map(|name| temporary_dir().join(name));
-        let ways = if is_empty { [(&data, &own), (&empty, &data)] } else { [(&data, &empty), (&own, &data)] };
-        ensure!(own.exists() != is_empty, "the database is so already");
-        for (from, to) in ways {
+        let [data, empty, original] = ["data", "empty", "own"].map(|name| temporary_dir().join(name));
+        let renames =
+            if is_empty { [(&data, &original), (&empty, &data)] } else { [(&data, &empty), (&original, &data)] };
+        ensure!(original.exists() != is_empty, "the database is already in the requested state");
+        for (from, to) in renames {
             std::fs::rename(from, to)?;
         }
         Ok(())
@@ -179,9 +185,9 @@ impl Server {
             return Ok(());
         }
         *child = Some(self.launch.spawn()?);
-        let began_us = clock::boot_us();
+        let started_us = clock::boot_us();
         while TcpStream::connect(self.address).await.is_err() {
-            ensure!(clock::since(began_us) < READY_TIMEOUT, "{} does not listen", self.launch.log.display());
+            ensure!(clock::since(started_us) < READY_TIMEOUT, "{} is not listening", self.launch.log.display());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
@@ -193,7 +199,7 @@ impl Server {
     /// Returns an error if the server is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
-        let mut child = child.take().context("it does not run")?;
+        let mut child = child.take().context("the server is not running")?;
         // On SIGQUIT, all PostgreSQL processes exit immediately without a checkpoint. Redis also exits.
         signal(&child, Signal::QUIT)?;
         if tokio::time::timeout(Duration::from_secs(2), child.wait()).await.is_err() {
@@ -208,9 +214,9 @@ impl Server {
     /// Returns an error if the server is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
-        let child = child.as_ref().context("it does not run")?;
+        let child = child.as_ref().context("the server is not running")?;
         signal(child, number)?;
-        let id = child.id().context("it has ended")?;
+        let id = child.id().context("the server has exited")?;
         let below = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
         for below in below.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?)) {
             // A child that has just exited needs no signal.

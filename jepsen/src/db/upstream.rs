@@ -55,10 +55,10 @@ impl Upstream {
     pub(super) async fn start(
         binaries: &Binaries,
         dir: &Path,
-        home: &AddressBlock,
+        addresses: &AddressBlock,
         pools: &[Pool],
     ) -> anyhow::Result<Self> {
-        let address = home.upstream();
+        let address = addresses.upstream();
         let file = dir.join("upstream.address");
         let launch = Launch {
             program: binaries.upstream.clone(),
@@ -77,7 +77,7 @@ impl Upstream {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(READY_TIMEOUT, wait).await.context("the upstream did not come up")?;
+        tokio::time::timeout(READY_TIMEOUT, wait).await.context("the upstream did not start")?;
         let http = reqwest::Client::builder().no_proxy().build()?;
         let upstream =
             Self { address, http, child: Mutex::new(Some(child)), pools: pools.to_vec(), collecting: Mutex::new(()) };
@@ -104,7 +104,7 @@ impl Upstream {
 
     async fn script(&self, script: &Value) -> anyhow::Result<()> {
         let reply = self.http.put(self.url("script")).json(script).send().await?;
-        anyhow::ensure!(reply.status().is_success(), "the upstream refused the script: {}", reply.text().await?);
+        anyhow::ensure!(reply.status().is_success(), "the upstream rejected the script: {}", reply.text().await?);
         Ok(())
     }
 
@@ -138,9 +138,9 @@ impl Upstream {
         self.count("in_flight").await
     }
 
-    async fn count(&self, what: &str) -> anyhow::Result<u64> {
+    async fn count(&self, counter: &str) -> anyhow::Result<u64> {
         let stats: Value = self.http.get(self.url("stats")).send().await?.error_for_status()?.json().await?;
-        stats[what].as_u64().with_context(|| format!("the upstream's stats have no {what}"))
+        stats[counter].as_u64().with_context(|| format!("the upstream's stats have no {counter}"))
     }
 
     /// Kills the upstream.

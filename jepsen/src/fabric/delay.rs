@@ -65,15 +65,15 @@ impl Delay {
         };
         let at = socket.display().to_string();
         let switch = launch("vde_switch", &["--hub", "--tap", &near, "--sock", &at]).spawn()?;
-        let mut looks = 0;
+        let mut polls = 0;
         while !socket.join("ctl").exists() {
-            ensure!(looks < POLLS_MAX, "vde_switch does not come up");
-            looks += 1;
+            ensure!(polls < POLLS_MAX, "vde_switch did not start");
+            polls += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let way = format!("{at}:tap://{far}");
+        let link_spec = format!("{at}:tap://{far}");
         let delay = format!("{ms}+{jitter_ms}");
-        let filter = launch("wirefilter", &["-v", &way, "-d", &delay]).spawn()?;
+        let filter = launch("wirefilter", &["-v", &link_spec, "-d", &delay]).spawn()?;
         ip(&format!("link add slow{node} type bridge"))?;
         for device in [&near, &format!("{PEER_BRIDGE}{node}")] {
             ip(&format!("link set {device} master slow{node} up"))?;

@@ -54,8 +54,8 @@ impl ExternalLinks {
     ///
     /// # Errors
     /// Returns an error if an address cannot be bound or a certificate cannot be generated.
-    pub(crate) fn open(setup: &Setup, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
-        let ip = home.upstream().ip();
+    pub(crate) fn open(setup: &Setup, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
+        let ip = addresses.upstream().ip();
         let certificates = Certificates::generate(dir, ip)?;
         let open = |port: u16, target: SocketAddr, distance: Distance, terminates_tls: bool| {
             let responses = Direction::new(latency(distance));
@@ -67,12 +67,12 @@ impl ExternalLinks {
         };
         let distances = setup.distances;
         // A client's proxy always uses TLS. If the node is down, the handshake fails, so the client knows that nothing was sent.
-        let client = |node| open(CLIENTS_PORT + u16::try_from(node)?, home.http(node), distances.clients, true);
+        let client = |node| open(CLIENTS_PORT + u16::try_from(node)?, addresses.http(node), distances.clients, true);
         Ok(Self {
-            provider: open(PROVIDER_PORT, home.upstream(), distances.provider, setup.tls)?,
+            provider: open(PROVIDER_PORT, addresses.upstream(), distances.provider, setup.tls)?,
             // PostgreSQL negotiates TLS inside its own protocol.
-            postgres: open(POSTGRES_PORT, home.postgres(), distances.postgres, false)?,
-            redis: open(REDIS_PORT, home.redis(), distances.redis, setup.tls)?,
+            postgres: open(POSTGRES_PORT, addresses.postgres(), distances.postgres, false)?,
+            redis: open(REDIS_PORT, addresses.redis(), distances.redis, setup.tls)?,
             clients: (1..=setup.nodes).map(client).collect::<anyhow::Result<_>>()?,
             tls: setup.tls,
             certificates,

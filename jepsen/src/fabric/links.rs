@@ -34,7 +34,7 @@ impl Links {
     /// Returns an error if an address cannot be bound.
     pub(super) fn open(
         nodes: u64,
-        home: &AddressBlock,
+        addresses: &AddressBlock,
         distance: Distance,
         certificates: Option<PathBuf>,
     ) -> anyhow::Result<Self> {
@@ -44,8 +44,8 @@ impl Links {
         for (from, to) in pairs() {
             let there = directions[&(from, to)].clone();
             let back = directions[&(to, from)].clone();
-            let route = Route { target: home.peer(to), there, back, tls: None };
-            links.insert((from, to), Link::open(home.link(from, to), route)?);
+            let route = Route { target: addresses.peer(to), there, back, tls: None };
+            links.insert((from, to), Link::open(addresses.link(from, to), route)?);
         }
         Ok(Self { certificates, directions, links })
     }

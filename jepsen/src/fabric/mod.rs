@@ -49,15 +49,15 @@ impl Fabric {
     ///
     /// # Errors
     /// Returns an error if an address cannot be bound or a namespace cannot be created.
-    pub(crate) async fn open(setup: &Setup, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) async fn open(setup: &Setup, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         if is_inside() {
-            return Ok(Self::Namespaces(Namespaces::open(setup.nodes, home, dir).await?));
+            return Ok(Self::Namespaces(Namespaces::open(setup.nodes, addresses, dir).await?));
         }
         let certificates = (setup.tls && setup.nodes > 1).then(|| dir.join("certificates"));
         if let Some(dir) = &certificates {
             namespaces::generate_certificates(dir, setup.nodes)?;
         }
-        Ok(Self::Proxies(Links::open(setup.nodes, home, setup.distances.nodes, certificates)?))
+        Ok(Self::Proxies(Links::open(setup.nodes, addresses, setup.distances.nodes, certificates)?))
     }
 
     /// Returns the address that a node uses to connect to a peer, if that differs from the peer's address in the
@@ -90,7 +90,7 @@ impl Fabric {
     /// # Errors
     /// Returns an error if peers do not use certificates or openssl fails.
     pub(crate) fn renew_certificate(&self, member: u64) -> anyhow::Result<String> {
-        let dir = self.certificates().context("nodes show no certificates here")?;
+        let dir = self.certificates().context("peers do not use certificates in this run")?;
         namespaces::renew_certificate(&dir, member)
     }
 

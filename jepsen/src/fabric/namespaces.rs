@@ -46,7 +46,7 @@ pub(crate) fn enter() -> String {
     }
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(error) => return format!("this program is not found: {error}"),
+        Err(error) => return format!("cannot locate the current executable: {error}"),
     };
     let error = Command::new("unshare")
         .args(["--net", "--"])
@@ -70,13 +70,13 @@ fn unsupported_reason() -> Option<String> {
     match Command::new("unshare").args(["--net", "sh", "-c", PROBE_COMMAND]).stdout(Stdio::null()).output() {
         Ok(tried) if tried.status.success() => None,
         Ok(tried) => {
-            let said = String::from_utf8_lossy(&tried.stderr);
+            let stderr = String::from_utf8_lossy(&tried.stderr);
             Some(format!(
-                "no namespace with a bridge and nftables: {}",
-                said.lines().next().unwrap_or("no reason given")
+                "cannot create a namespace with a bridge and nftables: {}",
+                stderr.lines().next().unwrap_or("no reason given")
             ))
         }
-        Err(error) => Some(format!("no unshare: {error}")),
+        Err(error) => Some(format!("cannot run unshare: {error}")),
     }
 }
 
@@ -97,7 +97,7 @@ impl Namespaces {
     ///
     /// # Errors
     /// Returns an error if one of the tools fails.
-    pub(super) async fn open(nodes: u64, home: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
+    pub(super) async fn open(nodes: u64, addresses: &AddressBlock, dir: &Path) -> anyhow::Result<Self> {
         let certificates = dir.join("certificates");
         generate_certificates(&certificates, nodes)?;
         // An earlier run in this process may have left bridges in the namespace.
@@ -107,24 +107,24 @@ impl Namespaces {
             ip(&format!("link set {bridge} up"))?;
         }
         ip("link set lo up")?;
-        for address in [home.upstream(), home.postgres(), home.redis()] {
+        for address in [addresses.upstream(), addresses.postgres(), addresses.redis()] {
             ip(&format!("address add {}/24 dev {CLIENT_BRIDGE}", address.ip()))?;
         }
         let mut network = Self {
             certificates,
             dir: dir.to_owned(),
             keepers: BTreeMap::new(),
-            addresses: (1..=nodes).map(|node| (node, home.peer(node).ip().to_string())).collect(),
+            addresses: (1..=nodes).map(|node| (node, addresses.peer(node).ip().to_string())).collect(),
             delays: Mutex::new(Vec::new()),
         };
         for node in 1..=nodes {
-            network.add(node, home).await?;
+            network.add(node, addresses).await?;
         }
         network.create_counters()?;
         Ok(network)
     }
 
-    async fn add(&mut self, node: u64, home: &AddressBlock) -> anyhow::Result<()> {
+    async fn add(&mut self, node: u64, addresses: &AddressBlock) -> anyhow::Result<()> {
         let launch = Launch {
             program: "unshare".into(),
             args: ["--net", "sleep", "infinity"].map(Into::into).into(),
@@ -132,17 +132,17 @@ impl Namespaces {
             ..Launch::default()
         };
         let keeper = launch.spawn()?;
-        let id = keeper.id().context("the keeper of a namespace has ended")?;
-        let own = std::fs::read_link("/proc/self/ns/net")?;
-        let mut looks = 0;
-        while std::fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|other| other == own) {
-            ensure!(looks < POLLS_MAX, "no namespace for node {node}");
-            looks += 1;
+        let id = keeper.id().context("the process that keeps a namespace alive has exited")?;
+        let own_namespace = std::fs::read_link("/proc/self/ns/net")?;
+        let mut polls = 0;
+        while std::fs::read_link(format!("/proc/{id}/ns/net")).is_ok_and(|other| other == own_namespace) {
+            ensure!(polls < POLLS_MAX, "no namespace for node {node}");
+            polls += 1;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         self.keepers.insert(node, (keeper, id));
         self.run_ip_on_node(node, "link set lo up")?;
-        for (bridge, address) in [(PEER_BRIDGE, home.peer(node)), (CLIENT_BRIDGE, home.http(node))] {
+        for (bridge, address) in [(PEER_BRIDGE, addresses.peer(node)), (CLIENT_BRIDGE, addresses.http(node))] {
             ip(&format!("link add {bridge}{node} type veth peer name {bridge} netns {id}"))?;
             ip(&format!("link set {bridge}{node} master {bridge} up"))?;
             self.run_ip_on_node(node, &format!("address add {}/24 dev {bridge}", address.ip()))?;

@@ -73,10 +73,10 @@ impl Direction {
     }
 
     /// Draws the delay of one chunk.
-    fn delay_us(&self, chance: &mut Rng) -> u64 {
+    fn delay_us(&self, rng: &mut Rng) -> u64 {
         let latency = self.latency();
         self.held_back.fetch_add(u64::from(latency != self.baseline), Ordering::Relaxed);
-        latency.fixed_us + chance.range(0, latency.jitter_us)
+        latency.fixed_us + rng.range(0, latency.jitter_us)
     }
 
     /// Waits while the direction is cut.
@@ -171,14 +171,14 @@ async fn copy(
     mut to: impl AsyncWrite + Unpin,
     direction: &Direction,
     mut first_delay_us: u64,
-    mut chance: Rng,
+    mut rng: Rng,
 ) {
     let (in_flight, mut arrivals) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let read = async {
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             let length = from.read(&mut buffer).await.unwrap_or(0);
-            let delay_us = direction.delay_us(&mut chance) + std::mem::take(&mut first_delay_us);
+            let delay_us = direction.delay_us(&mut rng) + std::mem::take(&mut first_delay_us);
             let due = (delay_us > 0).then(|| Instant::now() + Duration::from_micros(delay_us));
             if in_flight.send((due, buffer[..length].to_vec())).await.is_err() || length == 0 {
                 return std::future::pending().await;

@@ -23,20 +23,20 @@ pub(crate) struct Mix {
 }
 
 impl Generator for Mix {
-    fn next(&mut self, chance: &mut Rng) -> Step {
-        let max_tokens = chance.range(self.max_tokens.0, self.max_tokens.1);
+    fn next(&mut self, rng: &mut Rng) -> Step {
+        let max_tokens = rng.range(self.max_tokens.0, self.max_tokens.1);
         // Half of the requests use their whole reservation. The rest use less, so that refunds matter.
-        let output_tokens = if chance.one_in(2) { max_tokens } else { chance.range(1, max_tokens) };
+        let output_tokens = if rng.one_in(2) { max_tokens } else { rng.range(1, max_tokens) };
         let chat = Chat {
-            model: chance.pick(&self.models).cloned().unwrap_or_default(),
+            model: rng.pick(&self.models).cloned().unwrap_or_default(),
             key: self.key.clone(),
-            priority: chance.pick(&self.priorities).copied().unwrap_or(5),
+            priority: rng.pick(&self.priorities).copied().unwrap_or(5),
             max_tokens,
             output_tokens,
-            stream: chance.one_in(2),
-            leaves_ms: chance.one_in(self.leaves_one_in).then(|| chance.range(5, 200)),
+            stream: rng.one_in(2),
+            leaves_ms: rng.one_in(self.leaves_one_in).then(|| rng.range(5, 200)),
             fails: false,
         };
-        Step { pause: chance.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call: Call::Chat(chat) }
+        Step { pause: rng.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call: Call::Chat(chat) }
     }
 }

@@ -24,8 +24,8 @@ impl OutageGenerator {
 }
 
 impl Generator for OutageGenerator {
-    fn next(&mut self, chance: &mut Rng) -> Step {
-        self.at += chance.millis(30, 300);
+    fn next(&mut self, rng: &mut Rng) -> Step {
+        self.at += rng.millis(30, 300);
         let chat = Chat {
             model: self.model.clone(),
             key: self.key.clone(),

@@ -25,12 +25,12 @@ impl PurseGenerator {
 }
 
 impl Generator for PurseGenerator {
-    fn next(&mut self, chance: &mut Rng) -> Step {
-        self.at += chance.millis(50, 450);
+    fn next(&mut self, rng: &mut Rng) -> Step {
+        self.at += rng.millis(50, 450);
         let turn = usize::try_from(self.at.as_secs() / ROTATION_INTERVAL.as_secs()).unwrap_or(0);
         let key = self.names[turn % self.names.len()].clone();
-        let call = if chance.one_in(12) {
-            Call::Refill { key, tokens: chance.range(1, PURSE_TOKENS / PURSE_REQUEST_TOKENS) * PURSE_REQUEST_TOKENS }
+        let call = if rng.one_in(12) {
+            Call::Refill { key, tokens: rng.range(1, PURSE_TOKENS / PURSE_REQUEST_TOKENS) * PURSE_REQUEST_TOKENS }
         } else {
             Call::Chat(Chat {
                 model: self.pool.clone(),

@@ -20,14 +20,14 @@ pub(crate) struct Registers {
 }
 
 impl Generator for Registers {
-    fn next(&mut self, chance: &mut Rng) -> Step {
-        let register = chance.pick(&self.registers).cloned().unwrap_or_default();
-        let value = chance.range(1, VALUE_MAX);
-        let call = match chance.range(0, 3) {
+    fn next(&mut self, rng: &mut Rng) -> Step {
+        let register = rng.pick(&self.registers).cloned().unwrap_or_default();
+        let value = rng.range(1, VALUE_MAX);
+        let call = match rng.range(0, 3) {
             0 => Call::SetLimit { register, value },
             1 => Call::SwapLimit { register, from: 0, version: 0, value },
             _ => Call::GetLimit { register },
         };
-        Step { pause: chance.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call }
+        Step { pause: rng.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call }
     }
 }

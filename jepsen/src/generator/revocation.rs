@@ -35,7 +35,7 @@ impl RevocationGenerator {
 }
 
 impl Generator for RevocationGenerator {
-    fn next(&mut self, chance: &mut Rng) -> Step {
+    fn next(&mut self, rng: &mut Rng) -> Step {
         let key = format!("revoking-{}-{}", self.client, self.key);
         let call = match self.step {
             0 => Call::CreateKey { key },
@@ -46,6 +46,6 @@ impl Generator for RevocationGenerator {
         if self.step > USES_BEFORE + 1 + USES_AFTER {
             (self.key, self.step) = (self.key + 1, 0);
         }
-        Step { pause: chance.millis(20, 200), not_before: None, call }
+        Step { pause: rng.millis(20, 200), not_before: None, call }
     }
 }

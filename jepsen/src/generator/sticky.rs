@@ -19,10 +19,10 @@ pub(crate) struct StickyClient {
 }
 
 impl Generator for StickyClient {
-    fn next(&mut self, chance: &mut Rng) -> Step {
-        let step = self.mix.next(chance);
+    fn next(&mut self, rng: &mut Rng) -> Step {
+        let step = self.mix.next(rng);
         match self.comes_ms.take() {
-            Some((low, high)) => Step { pause: chance.millis(low, high), ..step },
+            Some((low, high)) => Step { pause: rng.millis(low, high), ..step },
             None => step,
         }
     }

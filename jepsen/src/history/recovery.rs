@@ -77,14 +77,19 @@ impl RunHistory {
 
     /// Returns the visibility to a cluster of what a node did at the given time.
     fn visibility(&self, cluster: usize, node: u64, at_us: u64) -> Visibility {
-        // `then` is the newest cluster at that time, and `own` is the cluster that the node belonged to.
-        let then = self.recoveries.iter().take_while(|recovery| recovery.at_us <= at_us).count();
+        // `newest_cluster` is the newest cluster at that time, and `node_cluster` is the cluster that the node belonged
+        // to.
+        let newest_cluster = self.recoveries.iter().take_while(|recovery| recovery.at_us <= at_us).count();
         let is_old = |recovery: &Recovery| recovery.lost.get(&node).is_some_and(|until_us| at_us < *until_us);
-        let own = if self.recoveries[..then].last().is_some_and(is_old) { then - 1 } else { then };
-        match own {
-            own if own == cluster => Visibility::Known,
-            own if own > cluster || own < then => Visibility::Foreign,
-            own if at_us < self.recoveries[own].sure_us => Visibility::Known,
+        let node_cluster = if self.recoveries[..newest_cluster].last().is_some_and(is_old) {
+            newest_cluster - 1
+        } else {
+            newest_cluster
+        };
+        match node_cluster {
+            node_cluster if node_cluster == cluster => Visibility::Known,
+            node_cluster if node_cluster > cluster || node_cluster < newest_cluster => Visibility::Foreign,
+            node_cluster if at_us < self.recoveries[node_cluster].sure_us => Visibility::Known,
             _ => Visibility::Unsure,
         }
     }
@@ -93,7 +98,7 @@ impl RunHistory {
 /// Returns a copy of an operation that a cluster may have lost. The original result is discarded, because it no longer
 /// proves anything.
 fn with_unknown_outcome(op: &Op) -> Op {
-    let lost = "lost with a majority".to_owned();
+    let lost = "possibly lost in a recovery".to_owned();
     let outcome = match (&op.call, &op.outcome) {
         (Call::GetLimit { .. }, _) | (_, Outcome::Fail(_)) => Outcome::Fail(lost),
         _ => Outcome::Unknown(lost),

@@ -139,7 +139,7 @@ impl RunHistory {
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         let line = |(number, line): (usize, &str)| -> anyhow::Result<Event> {
-            serde_json::from_str(line).with_context(|| format!("{}:{}: no event", path.display(), number + 1))
+            serde_json::from_str(line).with_context(|| format!("{}:{}: invalid event", path.display(), number + 1))
         };
         let events: Vec<Event> = text.lines().enumerate().map(line).collect::<anyhow::Result<_>>()?;
         Ok(Self::from_events(&events))
@@ -160,10 +160,10 @@ impl RunHistory {
             match what {
                 EventKind::Run(header) => folded.header = header.clone(),
                 EventKind::Invoke { op, node, call, .. } => {
-                    let outcome = Outcome::Unknown("never ended".to_owned());
+                    let outcome = Outcome::Unknown("never completed".to_owned());
                     let call = call.clone();
-                    let begun = Op { id: *op, node: *node, call, invoked_us: at_us, ended_us: None, outcome };
-                    ops.insert(*op, begun);
+                    let started_op = Op { id: *op, node: *node, call, invoked_us: at_us, ended_us: None, outcome };
+                    ops.insert(*op, started_op);
                 }
                 EventKind::Ok { op, value } => end(op, at_us, Outcome::Ok(value.clone()), &mut ops),
                 EventKind::Fail { op, error } => end(op, at_us, Outcome::Fail(error.clone()), &mut ops),
@@ -325,7 +325,7 @@ impl Op {
     /// Returns the response if the operation is a chat completion that was received completely.
     pub(crate) fn response(&self) -> Option<&super::ChatResponse> {
         match &self.outcome {
-            Outcome::Ok(Value::Chat(answer)) => Some(answer),
+            Outcome::Ok(Value::Chat(response)) => Some(response),
             _ => None,
         }
     }

@@ -31,27 +31,27 @@ impl Recorder {
     /// # Errors
     /// Returns an error if the file cannot be created.
     pub(crate) fn new(path: &Path) -> anyhow::Result<Self> {
-        let file = File::create(path).with_context(|| format!("cannot make {}", path.display()))?;
-        let book = RecorderState { file: BufWriter::new(file), events: Vec::new(), broken: None };
-        Ok(Self { book: Mutex::new(book), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
+        let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
+        let state = RecorderState { file: BufWriter::new(file), events: Vec::new(), broken: None };
+        Ok(Self { book: Mutex::new(state), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
     }
 
     /// Records an event at the current time.
-    pub(crate) fn record(&self, what: EventKind) {
-        self.record_at(clock::boot_us(), what);
+    pub(crate) fn record(&self, kind: EventKind) {
+        self.record_at(clock::boot_us(), kind);
     }
 
     /// Records an event with the given timestamp.
-    pub(crate) fn record_at(&self, at_us: u64, what: EventKind) {
-        let event = Event { at_us, what };
+    pub(crate) fn record_at(&self, at_us: u64, kind: EventKind) {
+        let event = Event { at_us, what: kind };
         let mut guard = self.book.lock();
-        let book = &mut *guard;
+        let state = &mut *guard;
         let line = serde_json::to_vec(&event).map_err(std::io::Error::from);
-        let written = line.and_then(|line| book.file.write_all(&line).and_then(|()| book.file.write_all(b"\n")));
+        let written = line.and_then(|line| state.file.write_all(&line).and_then(|()| state.file.write_all(b"\n")));
         if let Err(error) = written {
-            book.broken.get_or_insert(error);
+            state.broken.get_or_insert(error);
         }
-        book.events.push(event);
+        state.events.push(event);
     }
 
     /// Records the start of a client operation and returns the operation's ID.
@@ -97,11 +97,11 @@ impl Recorder {
     /// # Errors
     /// Returns an error if an event could not be written.
     pub(crate) fn finish(&self) -> anyhow::Result<RunHistory> {
-        let mut book = self.book.lock();
-        book.file.flush().context("the history cannot be written")?;
-        if let Some(error) = book.broken.take() {
+        let mut state = self.book.lock();
+        state.file.flush().context("the history cannot be written")?;
+        if let Some(error) = state.broken.take() {
             return Err(error).context("the history cannot be written");
         }
-        Ok(RunHistory::from_events(&book.events))
+        Ok(RunHistory::from_events(&state.events))
     }
 }

@@ -17,13 +17,13 @@ pub(super) const RATE: Nemesis = Nemesis {
     about: "the boot clock of a node runs up to 450 ppm faster or slower than before",
     cannot: needs_test_build,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            let rate_ppm = i64::try_from(chance.range(0, 900))? - 450;
+            let victim = injection.claim_victim(rng)?;
+            let rate_ppm = i64::try_from(rng.range(0, 900))? - 450;
             clocks(&victim)?.set_rate(rate_ppm).await?;
-            case.record_effect(&[victim.id], format!("{rate_ppm} ppm"));
-            tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+            injection.record_effect(&[victim.id], format!("{rate_ppm} ppm"));
+            tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
             Ok(())
         })
     },
@@ -32,25 +32,25 @@ pub(super) const RATE: Nemesis = Nemesis {
 /// The nemesis that steps a node's wall clock.
 pub(super) const STEP: Nemesis = Nemesis {
     name: "clock-step",
-    about: "the wall clock of a node is set up to 40 hours back or forth, and right again up to 10 s later",
+    about: "the wall clock of a node jumps by up to 40 hours in either direction, and is reset within 10 s",
     cannot: needs_test_build,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            let hours = i64::try_from(chance.range(0, 80))? - 40;
+            let victim = injection.claim_victim(rng)?;
+            let hours = i64::try_from(rng.range(0, 80))? - 40;
             clocks(&victim)?.set_wall(hours * HOUR_US).await?;
-            case.record_effect(&[victim.id], format!("{hours} hours"));
-            tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+            injection.record_effect(&[victim.id], format!("{hours} hours"));
+            tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
             clocks(&victim)?.set_wall(0).await
         })
     },
 };
 
 fn clocks(node: &Node) -> anyhow::Result<&Clocks> {
-    node.clocks.as_ref().context("the clocks of this run are the machine's")
+    node.clocks.as_ref().context("this run has no simulated clocks")
 }
 
-fn needs_test_build(ground: &RunProperties) -> Option<String> {
-    (!ground.has_clocks).then(|| "needs gateways of the test build (--test-build)".to_owned())
+fn needs_test_build(properties: &RunProperties) -> Option<String> {
+    (!properties.has_clocks).then(|| "needs the test build of the gateway (--test-build)".to_owned())
 }

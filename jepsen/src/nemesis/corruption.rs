@@ -18,12 +18,14 @@ const EXIT_START_FAILED: i32 = 2;
 /// The nemesis that starts a node without its data directory.
 pub(super) const LOST_DISK: Nemesis = Nemesis {
     name: "lost-disk",
-    about: "a member starts with an empty disk, must refuse, and gets its disk back",
-    cannot: |ground| (ground.nodes < 3).then(|| "a group of one begins anew with an empty disk".to_owned()),
+    about: "a member starts with an empty disk, must fail to start, and gets its disk back",
+    cannot: |properties| {
+        (properties.nodes < 3).then(|| "a single node with an empty disk creates a new cluster".to_owned())
+    },
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             let away = victim.data.with_extension("away");
             fs::rename(&victim.data, &away)?;
@@ -31,10 +33,10 @@ pub(super) const LOST_DISK: Nemesis = Nemesis {
             let ended = victim.wait_exit(EXIT_TIMEOUT).await;
             match &ended {
                 Ok(status) if status.code() == Some(EXIT_START_FAILED) => {
-                    case.record_effect(&[victim.id], "refused to start on an empty disk");
+                    injection.record_effect(&[victim.id], "refused to start on an empty disk");
                 }
-                Ok(status) => case.record_violation(format!("a member with an empty disk ended with {status}")),
-                Err(_) => case.record_violation("a member with an empty disk runs"),
+                Ok(status) => injection.record_violation(format!("a member with an empty disk exited with {status}")),
+                Err(_) => injection.record_violation("a member with an empty disk kept running"),
             }
             if ended.is_err() {
                 victim.kill().await?;
@@ -49,20 +51,20 @@ pub(super) const LOST_DISK: Nemesis = Nemesis {
 /// The nemesis that leaves a partial record at the end of the newest usage journal file.
 pub(super) const TORN_TAIL: Nemesis = Nemesis {
     name: "torn-tail",
-    about: "kill -9, and half a record stands at the end of the usage journal",
+    about: "kill -9, then a partial record is appended to the usage journal",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             let file = last_file(&victim.data.join("usage"), |name| name != "lock" && name != "position")?;
             // Append the beginning of the file again, as if a write had been interrupted.
             let content = fs::read(&file)?;
-            let half = &content[..usize::try_from(chance.range(1, 12))?.min(content.len())];
+            let half = &content[..usize::try_from(rng.range(1, 12))?.min(content.len())];
             OpenOptions::new().write(true).open(&file)?.write_all_at(half, content.len() as u64)?;
             victim.start().await?;
-            case.record_effect(&[victim.id], format!("{} bytes too many", half.len()));
+            injection.record_effect(&[victim.id], format!("{} bytes appended", half.len()));
             Ok(())
         })
     },
@@ -71,15 +73,15 @@ pub(super) const TORN_TAIL: Nemesis = Nemesis {
 /// The nemesis that flips a bit in the Raft log.
 pub(super) const LOG_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-log",
-    about: "kill -9, and a bit of the log has flipped: the node refuses, or had no use for it",
+    about: "kill -9, then a bit in the log is flipped; the node must fail to start if it needs that data",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             let file = victim.data.join("raft").join("db");
-            flip(case, chance, &victim, &file).await
+            flip(injection, rng, &victim, &file).await
         })
     },
 };
@@ -87,15 +89,15 @@ pub(super) const LOG_BIT_FLIP: Nemesis = Nemesis {
 /// The nemesis that flips a bit in the newest snapshot.
 pub(super) const SNAPSHOT_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-snapshot",
-    about: "kill -9, and a bit of the snapshot has flipped: the node refuses, or had no use for it",
+    about: "kill -9, then a bit in the snapshot is flipped; the node must fail to start if it needs that data",
     cannot: never_skip,
     needs: Requirement::Snapshots,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             match last_file(&victim.data.join("snapshots"), |_| true) {
-                Ok(file) => flip(case, chance, &victim, &file).await,
+                Ok(file) => flip(injection, rng, &victim, &file).await,
                 Err(error) => {
                     victim.start().await?;
                     Err(error)
@@ -109,26 +111,26 @@ pub(super) const SNAPSHOT_BIT_FLIP: Nemesis = Nemesis {
 ///
 /// If the node fails to start, its original data is restored, which is safe because it has not taken part in the
 /// cluster. If the node starts, it is killed and the bit is flipped back if it is still there.
-async fn flip(case: &Injection<'_>, chance: &mut Rng, victim: &Victim, file: &Path) -> anyhow::Result<()> {
+async fn flip(injection: &Injection<'_>, rng: &mut Rng, victim: &Victim, file: &Path) -> anyhow::Result<()> {
     let content = fs::read(file)?;
     // Most of a log file may be empty space.
     let used: Vec<usize> = (0..content.len()).filter(|at| content[*at] != 0).collect();
-    let at = *chance.pick(&used).context("the file is empty")?;
-    let wrong = content[at] ^ (1 << chance.range(0, 7));
+    let at = *rng.pick(&used).context("the file is empty")?;
+    let flipped = content[at] ^ (1 << rng.range(0, 7));
     let kept = victim.data.with_extension("kept");
     copy(&victim.data, &kept)?;
     let put = |byte: u8| {
         let file = OpenOptions::new().write(true).open(file)?;
         file.write_all_at(&[byte], at as u64)
     };
-    put(wrong)?;
+    put(flipped)?;
     victim.spawn().await?;
     let started = victim.wait_ready().await;
-    let refused = started.as_ref().is_err_and(|error| error.downcast_ref::<EarlyExit>().is_some());
+    let failed_to_start = started.as_ref().is_err_and(|error| error.downcast_ref::<EarlyExit>().is_some());
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let what = if refused { "refused" } else { "served without it" };
-    case.record_effect(&[victim.id], format!("byte {at} of {name}: {what}"));
-    if refused {
+    let outcome = if failed_to_start { "failed to start" } else { "started normally" };
+    injection.record_effect(&[victim.id], format!("byte {at} of {name}: {outcome}"));
+    if failed_to_start {
         // Discard any changes that the node made while it examined its files.
         fs::remove_dir_all(&victim.data)?;
         fs::rename(&kept, &victim.data)?;
@@ -138,7 +140,7 @@ async fn flip(case: &Injection<'_>, chance: &mut Rng, victim: &Victim, file: &Pa
     } else {
         victim.kill().await?;
         let now = fs::read(file).ok().and_then(|content| content.get(at).copied());
-        if now == Some(wrong) {
+        if now == Some(flipped) {
             put(content[at])?;
         }
         fs::remove_dir_all(&kept)?;
@@ -169,6 +171,6 @@ fn last_file(dir: &Path, counts: fn(&str) -> bool) -> anyhow::Result<PathBuf> {
     names.sort();
     match names.last() {
         Some(name) => Ok(dir.join(name)),
-        None => bail!("{} holds no file yet", dir.display()),
+        None => bail!("{} contains no file yet", dir.display()),
     }
 }

@@ -12,16 +12,16 @@ const DURATION_MS: (u64, u64) = (1_000, 5_000);
 /// The nemesis that cuts a machine's power, so that unsynced writes are lost.
 pub(super) const POWER_LOSS: Nemesis = Nemesis {
     name: POWER_LOSS_NAME,
-    about: "kill -9, what was written and not synced is taken back, and the machine boots anew",
+    about: "kill -9, unsynced writes are discarded, and the machine reboots",
     cannot: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
-            let lost = victim.disk()?.lose_power(chance)?;
-            case.record_effect(&[victim.id], format!("{lost} writes lost"));
-            tokio::time::sleep(chance.millis(0, 2_000)).await;
+            let lost = victim.disk()?.lose_power(rng)?;
+            injection.record_effect(&[victim.id], format!("{lost} writes lost"));
+            tokio::time::sleep(rng.millis(0, 2_000)).await;
             victim.start().await
         })
     },
@@ -33,10 +33,10 @@ pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     about: "each fsync of a node takes 20 to 500 ms more, for 1 to 5 s",
     cannot: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let more_ms = u32::try_from(chance.range(20, 500)).unwrap_or(500);
-            inject_fault(case, chance, DiskFault::SlowSync(more_ms), false).await
+            let more_ms = u32::try_from(rng.range(20, 500)).unwrap_or(500);
+            inject_fault(injection, rng, DiskFault::SlowSync(more_ms), false).await
         })
     },
 };
@@ -44,37 +44,37 @@ pub(super) const SLOW_SYNC: Nemesis = Nemesis {
 /// The nemesis that makes syncs fail.
 pub(super) const SYNC_FAILS: Nemesis = Nemesis {
     name: "sync-fails",
-    about: "fsync fails with EIO; the node is killed and started again when the disk is in order",
+    about: "fsync fails with EIO; the node is killed and restarted once the disk is repaired",
     cannot: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |case, chance| inject_fault(case, chance, DiskFault::SyncFails, true),
+    strike: |injection, rng| inject_fault(injection, rng, DiskFault::SyncFails, true),
 };
 
 /// The nemesis that simulates a full disk.
 pub(super) const FULL: Nemesis = Nemesis {
     name: "disk-full",
-    about: "writes fail with ENOSPC; the node is killed and started again when there is space",
+    about: "writes fail with ENOSPC; the node is killed and restarted once there is free space",
     cannot: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |case, chance| inject_fault(case, chance, DiskFault::Full, true),
+    strike: |injection, rng| inject_fault(injection, rng, DiskFault::Full, true),
 };
 
 fn inject_fault<'a>(
-    case: &'a Injection<'a>,
-    chance: &'a mut Rng,
-    trouble: DiskFault,
+    injection: &'a Injection<'a>,
+    rng: &'a mut Rng,
+    fault_kind: DiskFault,
     restarts: bool,
 ) -> FaultFuture<'a> {
     Box::pin(async move {
-        let victim = case.claim_victim(chance)?;
+        let victim = injection.claim_victim(rng)?;
         let disk = victim.disk()?;
         let before = disk.fault_count()?;
-        disk.set(trouble)?;
-        tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+        disk.set(fault_kind)?;
+        tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
         disk.set(DiskFault::None)?;
         let times = disk.fault_count()? - before;
         if times > 0 {
-            case.record_effect(&[victim.id], format!("{trouble:?}, {times} times"));
+            injection.record_effect(&[victim.id], format!("{fault_kind:?}, {times} times"));
         }
         if restarts {
             // The node may have exited on its own, which is a valid way to stop participating.

@@ -13,34 +13,34 @@ pub(super) const DISTANCE: Nemesis = Nemesis {
     about: "round trips with jitter of up to 150 ms between nodes, 400 ms to the provider, 100 ms to clients and stores",
     cannot: never_skip,
     needs: Requirement::Proxies,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let db = &case.scene.db;
+            let db = &injection.scene.db;
             let has_peers = db.nodes.len() > 1 && Fabric::delay_skip_reason().is_none();
             let distances = Distances {
-                nodes: draw(chance, if has_peers { 150 } else { 0 }),
-                clients: draw(chance, 100),
-                provider: draw(chance, 400),
-                postgres: draw(chance, if db.postgres.is_some() { 100 } else { 0 }),
-                redis: draw(chance, if db.redis.is_some() { 100 } else { 0 }),
+                nodes: draw(rng, if has_peers { 150 } else { 0 }),
+                clients: draw(rng, 100),
+                provider: draw(rng, 400),
+                postgres: draw(rng, if db.postgres.is_some() { 100 } else { 0 }),
+                redis: draw(rng, if db.redis.is_some() { 100 } else { 0 }),
             };
             let before = db.external.delayed_chunks();
             db.external.raise_latency(&distances);
             let raised = db.fabric.raise_latency(distances.nodes).await;
-            tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+            tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
             let delayed = db.external.delayed_chunks() - before;
             db.external.raise_latency(&Distances::default());
             db.fabric.raise_latency(Distance::default()).await?;
             raised?;
             anyhow::ensure!(delayed > 0, "{distances}: there was no traffic");
-            case.record_effect(&[], format!("{distances}, {delayed} chunks delayed"));
+            injection.record_effect(&[], format!("{distances}, {delayed} chunks delayed"));
             Ok(())
         })
     },
 };
 
 /// Draws a distance whose round trip stays within `max_ms`, including 10% of jitter.
-fn draw(chance: &mut Rng, max_ms: u64) -> Distance {
-    let round_trip_ms = chance.range(max_ms / 5, max_ms * 10 / 11);
+fn draw(rng: &mut Rng, max_ms: u64) -> Distance {
+    let round_trip_ms = rng.range(max_ms / 5, max_ms * 10 / 11);
     Distance { round_trip_ms, jitter_ms: round_trip_ms / 10 }
 }

@@ -12,13 +12,13 @@ use std::time::Duration;
 /// The nemesis that kills a running node and restarts it after a delay.
 pub(super) const KILL: Nemesis = Nemesis {
     name: "kill",
-    about: "kill -9 of a node, started again up to 3 s later",
+    about: "kill -9 of a node, restarted up to 3 s later",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            kill(case, chance, &victim).await
+            let victim = injection.claim_victim(rng)?;
+            kill(injection, rng, &victim).await
         })
     },
 };
@@ -26,22 +26,22 @@ pub(super) const KILL: Nemesis = Nemesis {
 /// The nemesis that kills the leader and restarts it after a delay.
 pub(super) const KILL_LEADER: Nemesis = Nemesis {
     name: "kill-leader",
-    about: "kill -9 of the leader, started again up to 3 s later",
-    cannot: |ground| (ground.nodes < 3).then(|| "there is no other node to lead".to_owned()),
+    about: "kill -9 of the leader, restarted up to 3 s later",
+    cannot: |properties| (properties.nodes < 3).then(|| "no other node can become the leader".to_owned()),
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let leader = case.scene.db.leader().await.context("no leader is known")?;
-            let victim = case.claim_node(case.scene.db.node(leader)?)?;
-            kill(case, chance, &victim).await
+            let leader = injection.scene.db.leader().await.context("no leader is known")?;
+            let victim = injection.claim_node(injection.scene.db.node(leader)?)?;
+            kill(injection, rng, &victim).await
         })
     },
 };
 
-async fn kill(case: &Injection<'_>, chance: &mut Rng, victim: &Victim) -> anyhow::Result<()> {
-    let down = chance.millis(0, 3_000);
+async fn kill(injection: &Injection<'_>, rng: &mut Rng, victim: &Victim) -> anyhow::Result<()> {
+    let down = rng.millis(0, 3_000);
     victim.kill().await?;
-    case.record_effect(&[victim.id], format!("killed; down for {down:?}"));
+    injection.record_effect(&[victim.id], format!("killed; down for {down:?}"));
     tokio::time::sleep(down).await;
     victim.start().await
 }
@@ -49,20 +49,20 @@ async fn kill(case: &Injection<'_>, chance: &mut Rng, victim: &Victim) -> anyhow
 /// The nemesis that kills a node several times while it opens its data.
 pub(super) const KILL_OPENING: Nemesis = Nemesis {
     name: "kill-opening",
-    about: "kill -9, then again two to five times while the node opens its log, at any moment of it",
+    about: "kill -9, then again two to five times while the node opens its log, at random moments",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
-            let times = chance.range(2, 5);
+            let times = rng.range(2, 5);
             for _ in 0..times {
                 victim.spawn().await?;
-                tokio::time::sleep(chance.millis(1, 250)).await;
+                tokio::time::sleep(rng.millis(1, 250)).await;
                 victim.kill().await?;
             }
-            case.record_effect(&[victim.id], format!("killed {times} times while opening"));
+            injection.record_effect(&[victim.id], format!("killed {times} times while opening"));
             victim.start().await
         })
     },
@@ -72,30 +72,30 @@ pub(super) const KILL_OPENING: Nemesis = Nemesis {
 /// while it catches up.
 pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     name: "kill-behind",
-    about: "down until only a snapshot can bring it up to date, then kill -9 while that is on its way",
-    cannot: |ground| (ground.nodes < 3).then(|| "nobody sends a snapshot in a group of one".to_owned()),
+    about: "a node stays down until it needs a snapshot, then gets kill -9 while it catches up",
+    cannot: |properties| (properties.nodes < 3).then(|| "a single node never receives a snapshot".to_owned()),
     needs: Requirement::Snapshots,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             let before = snapshots(&victim.data);
-            tokio::time::sleep(chance.millis(8_000, 14_000)).await;
+            tokio::time::sleep(rng.millis(8_000, 14_000)).await;
             for _ in 0..2 {
                 victim.spawn().await?;
-                tokio::time::sleep(chance.millis(100, 1_500)).await;
+                tokio::time::sleep(rng.millis(100, 1_500)).await;
                 victim.kill().await?;
             }
             victim.start().await?;
             // The node becomes ready before it has caught up.
             for _ in 0..POLLS_MAX {
                 if snapshots(&victim.data) != before {
-                    case.record_effect(&[victim.id], "killed twice while it caught up; a snapshot came");
+                    injection.record_effect(&[victim.id], "killed twice while it caught up; it received a snapshot");
                     return Ok(());
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            anyhow::bail!("the others still had all that it lacked")
+            anyhow::bail!("the peers still had every log entry that the node needed")
         })
     },
 };
@@ -106,21 +106,21 @@ pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
     about: "a node is killed, and takes a snapshot every 10 entries for 4 to 8 s; then it is killed again",
     cannot: never_skip,
     needs: Requirement::Snapshots,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
             victim.spawn_with_env(&[("TOKLIGENCE_CLUSTER__SNAPSHOT_ENTRIES", "10".to_owned())]).await?;
             victim.wait_ready().await?;
             let mut seen = BTreeSet::new();
-            let mut left = chance.millis(4_000, 8_000);
+            let mut left = rng.millis(4_000, 8_000);
             while !left.is_zero() {
                 seen.extend(snapshots(&victim.data));
                 tokio::time::sleep(POLL_INTERVAL).await;
                 left = left.saturating_sub(POLL_INTERVAL);
             }
             if seen.len() > 3 {
-                case.record_effect(&[victim.id], format!("{} snapshots", seen.len()));
+                injection.record_effect(&[victim.id], format!("{} snapshots", seen.len()));
             }
             victim.kill().await?;
             victim.start().await

@@ -173,20 +173,20 @@ impl Injection<'_> {
     ///
     /// # Errors
     /// Returns an error if every node is already claimed.
-    pub(crate) fn claim_victim(&self, chance: &mut Rng) -> anyhow::Result<Victim> {
-        self.claim_victim_except(chance, None)
+    pub(crate) fn claim_victim(&self, rng: &mut Rng) -> anyhow::Result<Victim> {
+        self.claim_victim_except(rng, None)
     }
 
     /// Claims a node like [`Injection::claim_victim`], but excludes the node `not`.
     ///
     /// # Errors
     /// Returns an error if every other node is already claimed.
-    pub(crate) fn claim_victim_except(&self, chance: &mut Rng, not: Option<u64>) -> anyhow::Result<Victim> {
+    pub(crate) fn claim_victim_except(&self, rng: &mut Rng, not: Option<u64>) -> anyhow::Result<Victim> {
         let mut nodes = self.scene.db.nodes.clone();
         nodes.retain(|node| Some(node.id) != not);
-        chance.shuffle(&mut nodes);
+        rng.shuffle(&mut nodes);
         let free = nodes.into_iter().find(|node| node.try_claim());
-        free.map(Victim).ok_or_else(|| anyhow::anyhow!("every node has a fault already"))
+        free.map(Victim).ok_or_else(|| anyhow::anyhow!("every node already has a fault"))
     }
 
     /// Claims the given node.
@@ -194,7 +194,7 @@ impl Injection<'_> {
     /// # Errors
     /// Returns an error if another fault has already claimed the node.
     pub(crate) fn claim_node(&self, node: &Arc<Node>) -> anyhow::Result<Victim> {
-        anyhow::ensure!(node.try_claim(), "node {} has a fault already", node.id);
+        anyhow::ensure!(node.try_claim(), "node {} already has a fault", node.id);
         Ok(Victim(node.clone()))
     }
 }

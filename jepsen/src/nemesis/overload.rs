@@ -22,24 +22,24 @@ const MESSAGES: usize = 801;
 
 pub(super) const OVERLOAD: Nemesis = Nemesis {
     name: "overload",
-    about: "a key of the lowest priority floods a node with token counts, retrying at once, until it is shed and for 4 s more",
+    about: "a lowest-priority key floods a node with token counting requests until it has been shed for 4 s",
     cannot: never_skip,
     needs: Requirement::Pool,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            flood(case, victim.id, format!("http://{}/v1/messages/count_tokens", victim.http)).await
+            let victim = injection.claim_victim(rng)?;
+            flood(injection, victim.id, format!("http://{}/v1/messages/count_tokens", victim.http)).await
         })
     },
 };
 
 /// Counting tokens uses CPU but no limit, so the flood adds nothing to the history that the checkers judge.
-async fn flood(case: &Injection<'_>, node: u64, url: String) -> anyhow::Result<()> {
+async fn flood(injection: &Injection<'_>, node: u64, url: String) -> anyhow::Result<()> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
-    let fields = json!({"name": format!("flood-{}", case.fault), "priority": 9});
-    let key = case.scene.db.admin().create_key(&fields).await?.key;
+    let fields = json!({"name": format!("flood-{}", injection.fault), "priority": 9});
+    let key = injection.scene.db.admin().create_key(&fields).await?.key;
     let roles = ["user", "assistant"].into_iter().cycle().take(MESSAGES);
     let messages: Vec<Value> = roles.map(|role| json!({"role": role, "content": "hi"})).collect();
     let request =
@@ -60,7 +60,7 @@ async fn flood(case: &Injection<'_>, node: u64, url: String) -> anyhow::Result<(
         }
     }
     ensure!(shed.load(Ordering::Relaxed) > 0, "{} connections were not shed", connections.len());
-    case.record_effect(&[node], format!("shed with {} connections", connections.len()));
+    injection.record_effect(&[node], format!("shed with {} connections", connections.len()));
     tokio::time::sleep(FLOOD_DURATION).await;
     Ok(())
 }

@@ -12,12 +12,12 @@ const DURATION_MS: (u64, u64) = (500, 8_000);
 /// The nemesis that cuts a random node off from all others, in both directions.
 pub(super) const ISOLATE: Nemesis = Nemesis {
     name: "isolate",
-    about: "a node of chance is cut off from all others, both ways",
+    about: "a random node is cut off from all others, both ways",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
-        let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
-        split(case, chance, vec![victim], true)
+    strike: |injection, rng| {
+        let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+        split(injection, rng, vec![victim], true)
     },
 };
 
@@ -27,10 +27,10 @@ pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
     about: "the leader is cut off from all others, both ways",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let leader = case.scene.db.leader().await.context("no leader is known")?;
-            split(case, chance, vec![leader], true).await
+            let leader = injection.scene.db.leader().await.context("no leader is known")?;
+            split(injection, rng, vec![leader], true).await
         })
     },
 };
@@ -38,45 +38,45 @@ pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
 /// The nemesis that randomly splits the cluster into a majority and a minority.
 pub(super) const HALVES: Nemesis = Nemesis {
     name: "halves",
-    about: "the group falls into a majority and a minority",
+    about: "the cluster splits into a majority and a minority",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
-        let mut nodes = case.scene.db.ids();
-        chance.shuffle(&mut nodes);
+    strike: |injection, rng| {
+        let mut nodes = injection.scene.db.ids();
+        rng.shuffle(&mut nodes);
         nodes.truncate(nodes.len() / 2);
-        split(case, chance, nodes, true)
+        split(injection, rng, nodes, true)
     },
 };
 
 /// The nemesis that drops one node's outgoing traffic but still delivers its incoming traffic.
 pub(super) const ONE_WAY: Nemesis = Nemesis {
     name: "one-way",
-    about: "what one node sends is lost, what it hears is not",
+    about: "one node's outgoing traffic is dropped, but its incoming traffic is delivered",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
-        let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
-        split(case, chance, vec![victim], false)
+    strike: |injection, rng| {
+        let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+        split(injection, rng, vec![victim], false)
     },
 };
 
 /// The nemesis that connects each node only to its neighbors in a ring, so that no two nodes see the same majority.
 pub(super) const RING: Nemesis = Nemesis {
     name: "majority-ring",
-    about: "each of five nodes hears only its two neighbours",
-    cannot: |ground| (ground.nodes < 5).then(|| "needs five nodes".to_owned()),
+    about: "each of five nodes can reach only its two neighbors",
+    cannot: |properties| (properties.nodes < 5).then(|| "needs five nodes".to_owned()),
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let nodes = case.scene.db.ids();
+            let nodes = injection.scene.db.ids();
             let count = nodes.len() as u64;
             for one in &nodes {
                 let far = |other: &u64| ![0, 1, count - 1].contains(&((other + count - one) % count));
                 let far: Vec<u64> = nodes.iter().copied().filter(far).collect();
-                case.scene.db.fabric.cut(&[*one], &far)?;
+                injection.scene.db.fabric.cut(&[*one], &far)?;
             }
-            hold(case, chance, &nodes, "ring").await
+            hold(injection, rng, &nodes, "ring").await
         })
     },
 };
@@ -87,15 +87,15 @@ pub(super) const BRIDGE: Nemesis = Nemesis {
     about: "two halves that see each other only through one node",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let mut nodes = case.scene.db.ids();
-            chance.shuffle(&mut nodes);
+            let mut nodes = injection.scene.db.ids();
+            rng.shuffle(&mut nodes);
             let (bridge, rest) = nodes.split_first().context("no node")?;
             let (one, other) = rest.split_at(rest.len() / 2);
-            case.scene.db.fabric.cut(one, other)?;
-            case.scene.db.fabric.cut(other, one)?;
-            hold(case, chance, rest, &format!("{one:?} <- {bridge} -> {other:?}")).await
+            injection.scene.db.fabric.cut(one, other)?;
+            injection.scene.db.fabric.cut(other, one)?;
+            hold(injection, rng, rest, &format!("{one:?} <- {bridge} -> {other:?}")).await
         })
     },
 };
@@ -103,45 +103,45 @@ pub(super) const BRIDGE: Nemesis = Nemesis {
 /// The nemesis that delays all traffic between a node and its peers.
 pub(super) const SLOW_LINK: Nemesis = Nemesis {
     name: "slow-link",
-    about: "what passes between a node and its peers takes 10 to 150 ms more, each way",
-    cannot: |ground| needs_three_nodes(ground).or_else(Fabric::delay_skip_reason),
+    about: "traffic between a node and its peers is delayed by 10 to 150 ms in each direction",
+    cannot: |properties| needs_three_nodes(properties).or_else(Fabric::delay_skip_reason),
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = chance.pick(&case.scene.db.ids()).copied().unwrap_or(1);
-            let ms = chance.range(10, 150);
-            case.scene.db.fabric.add_delay(victim, ms).await?;
-            hold(case, chance, &[victim], &format!("{ms} ms more")).await
+            let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+            let ms = rng.range(10, 150);
+            injection.scene.db.fabric.add_delay(victim, ms).await?;
+            hold(injection, rng, &[victim], &format!("delayed by {ms} ms")).await
         })
     },
 };
 
-fn needs_three_nodes(ground: &RunProperties) -> Option<String> {
-    (ground.nodes < 3).then(|| "a group of one has no links".to_owned())
+fn needs_three_nodes(properties: &RunProperties) -> Option<String> {
+    (properties.nodes < 3).then(|| "a single node has no peer links".to_owned())
 }
 
-fn split<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, part: Vec<u64>, both_ways: bool) -> FaultFuture<'a> {
+fn split<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, part: Vec<u64>, both_ways: bool) -> FaultFuture<'a> {
     Box::pin(async move {
-        let fabric = &case.scene.db.fabric;
-        let rest: Vec<u64> = case.scene.db.ids().into_iter().filter(|node| !part.contains(node)).collect();
+        let fabric = &injection.scene.db.fabric;
+        let rest: Vec<u64> = injection.scene.db.ids().into_iter().filter(|node| !part.contains(node)).collect();
         fabric.cut(&part, &rest)?;
         if both_ways {
             fabric.cut(&rest, &part)?;
         }
         let note = format!("{part:?} {} {rest:?}", if both_ways { "<-/->" } else { "-/->" });
-        hold(case, chance, &part, &note).await
+        hold(injection, rng, &part, &note).await
     })
 }
 
-async fn hold(case: &Injection<'_>, chance: &mut Rng, nodes: &[u64], note: &str) -> anyhow::Result<()> {
-    let fabric = &case.scene.db.fabric;
+async fn hold(injection: &Injection<'_>, rng: &mut Rng, nodes: &[u64], note: &str) -> anyhow::Result<()> {
+    let fabric = &injection.scene.db.fabric;
     let before = fabric.affected_count()?;
-    tokio::time::sleep(chance.millis(DURATION_MS.0, DURATION_MS.1)).await;
+    tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
     let held_back = fabric.affected_count()?.saturating_sub(before);
     if held_back > 0 {
-        case.record_effect(nodes, format!("{note}, {held_back} sends held back"));
+        injection.record_effect(nodes, format!("{note}, {held_back} packets or chunks blocked or delayed"));
     }
     fabric.heal().await?;
-    anyhow::ensure!(held_back > 0, "{note}: nobody sent anything");
+    anyhow::ensure!(held_back > 0, "{note}: there was no traffic");
     Ok(())
 }

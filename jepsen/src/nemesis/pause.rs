@@ -15,7 +15,7 @@ pub(super) const SHORT: Nemesis = Nemesis {
     about: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| pause(case, chance, (100, 2_000)),
+    strike: |injection, rng| pause(injection, rng, (100, 2_000)),
 };
 
 /// The nemesis that pauses a node for longer than its lease.
@@ -24,13 +24,13 @@ pub(super) const LONG: Nemesis = Nemesis {
     about: "SIGSTOP of a node for 3 to 6 s, longer than its lease",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| pause(case, chance, (3_000, 6_000)),
+    strike: |injection, rng| pause(injection, rng, (3_000, 6_000)),
 };
 
-fn pause<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, (low_ms, high_ms): (u64, u64)) -> FaultFuture<'a> {
+fn pause<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, (low_ms, high_ms): (u64, u64)) -> FaultFuture<'a> {
     Box::pin(async move {
-        let victim = case.claim_victim(chance)?;
-        let stopped = chance.millis(low_ms, high_ms);
+        let victim = injection.claim_victim(rng)?;
+        let stopped = rng.millis(low_ms, high_ms);
         victim.signal(Signal::STOP).await?;
         // The kernel stops each thread asynchronously.
         let mut state = victim.state().await;
@@ -42,7 +42,7 @@ fn pause<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, (low_ms, high_ms): (u
             state = victim.state().await;
         }
         if state == Some('T') {
-            case.record_effect(&[victim.id], format!("stopped for {stopped:?}"));
+            injection.record_effect(&[victim.id], format!("stopped for {stopped:?}"));
         }
         tokio::time::sleep(stopped).await;
         victim.signal(Signal::CONT).await?;

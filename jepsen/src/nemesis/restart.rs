@@ -16,14 +16,14 @@ const DOWN_MS: (u64, u64) = (0, 300);
 /// The nemesis that kills and immediately restarts the leader.
 pub(super) const LEADER: Nemesis = Nemesis {
     name: "restart-leader",
-    about: "kill -9 of the leader, started again within 0.3 s",
+    about: "kill -9 of the leader, restarted within 0.3 s",
     cannot: never_skip,
     needs: Requirement::LongLog,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let leader = case.scene.db.leader().await.context("no leader is known")?;
-            let victim = case.claim_node(case.scene.db.node(leader)?)?;
-            restart(case, chance, &[victim], Signal::KILL).await
+            let leader = injection.scene.db.leader().await.context("no leader is known")?;
+            let victim = injection.claim_node(injection.scene.db.node(leader)?)?;
+            restart(injection, rng, &[victim], Signal::KILL).await
         })
     },
 };
@@ -31,13 +31,13 @@ pub(super) const LEADER: Nemesis = Nemesis {
 /// The nemesis that kills and immediately restarts all nodes.
 pub(super) const ALL: Nemesis = Nemesis {
     name: "restart-all",
-    about: "kill -9 of all nodes at once, started again within 0.3 s",
+    about: "kill -9 of all nodes at once, restarted within 0.3 s",
     cannot: never_skip,
     needs: Requirement::LongLog,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victims = claim_all_nodes(case)?;
-            restart(case, chance, &victims, Signal::KILL).await
+            let victims = claim_all_nodes(injection)?;
+            restart(injection, rng, &victims, Signal::KILL).await
         })
     },
 };
@@ -45,31 +45,31 @@ pub(super) const ALL: Nemesis = Nemesis {
 /// The nemesis that gracefully stops and immediately restarts all nodes.
 pub(super) const TERM_ALL: Nemesis = Nemesis {
     name: "term-all",
-    about: "SIGTERM to all nodes at once, started again within 0.3 s of the last one's end",
+    about: "SIGTERM to all nodes at once, restarted within 0.3 s of the last exit",
     cannot: never_skip,
     needs: Requirement::LongLog,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victims = claim_all_nodes(case)?;
-            restart(case, chance, &victims, Signal::TERM).await
+            let victims = claim_all_nodes(injection)?;
+            restart(injection, rng, &victims, Signal::TERM).await
         })
     },
 };
 
-fn claim_all_nodes(case: &Injection<'_>) -> anyhow::Result<Vec<Victim>> {
-    case.scene.db.nodes.iter().map(|node| case.claim_node(node)).collect()
+fn claim_all_nodes(injection: &Injection<'_>) -> anyhow::Result<Vec<Victim>> {
+    injection.scene.db.nodes.iter().map(|node| injection.claim_node(node)).collect()
 }
 
-async fn restart(case: &Injection<'_>, chance: &mut Rng, victims: &[Victim], signal: Signal) -> anyhow::Result<()> {
+async fn restart(injection: &Injection<'_>, rng: &mut Rng, victims: &[Victim], signal: Signal) -> anyhow::Result<()> {
     for victim in victims {
         victim.signal(signal).await?;
     }
     for victim in victims {
-        victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not end")?;
+        victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("the node did not exit")?;
     }
-    let down = chance.millis(DOWN_MS.0, DOWN_MS.1);
+    let down = rng.millis(DOWN_MS.0, DOWN_MS.1);
     let nodes: Vec<u64> = victims.iter().map(|victim| victim.id).collect();
-    case.record_effect(&nodes, format!("{signal:?}; down for {down:?}"));
+    injection.record_effect(&nodes, format!("{signal:?}; down for {down:?}"));
     tokio::time::sleep(down).await;
     for victim in victims {
         victim.spawn().await?;

@@ -57,7 +57,7 @@ pub(crate) fn parse_lanes(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis
         };
         let found: Vec<&'static Nemesis> = NEMESES.iter().filter(is_meant).collect();
         let known = || NEMESES.iter().map(|nemesis| nemesis.name).collect::<Vec<_>>().join(", ");
-        anyhow::ensure!(!found.is_empty(), "there is no nemesis {name}; there are {ADMINISTRATION}, {}", known());
+        anyhow::ensure!(!found.is_empty(), "unknown nemesis {name}; the nemeses are {ADMINISTRATION}, {}", known());
         Ok(found)
     };
     let lane = |names: &str| match names {
@@ -71,21 +71,21 @@ pub(crate) fn parse_lanes(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis
 pub(crate) fn lanes(
     named: &[Vec<&'static Nemesis>],
     seed: u64,
-    ground: &RunProperties,
+    properties: &RunProperties,
 ) -> (Vec<Lane>, Vec<(String, String)>) {
     let mut lanes = Vec::new();
     let mut skipped = Vec::new();
     for (number, nemeses) in named.iter().enumerate() {
         let mut able = Vec::new();
         for nemesis in nemeses {
-            match (nemesis.cannot)(ground) {
+            match (nemesis.cannot)(properties) {
                 Some(reason) => skipped.push((nemesis.name.to_owned(), reason)),
                 None => able.push(*nemesis),
             }
         }
         if !able.is_empty() {
             let turns = u32::try_from(able.len()).unwrap_or(u32::MAX);
-            let is_measured = ground.measured.is_some_and(|time| time >= LONG_CYCLE.saturating_mul(turns));
+            let is_measured = properties.measured.is_some_and(|time| time >= LONG_CYCLE.saturating_mul(turns));
             lanes.push(Lane { nemeses: able, chance: Rng::from_seed(seed, &format!("lane {number}")), is_measured });
         }
     }
@@ -95,7 +95,7 @@ pub(crate) fn lanes(
 impl Lane {
     /// Injects faults until shortly before `until`. Each nemesis runs at least once, unless that would go beyond
     /// `latest`.
-    pub(crate) async fn run(mut self, scene: &NemesisEnv, until: Instant, latest: Instant) {
+    pub(crate) async fn run(mut self, env: &NemesisEnv, until: Instant, latest: Instant) {
         let long = if self.is_measured { LONG_PAUSE_MS } else { PAUSE_MS };
         tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { WARM_UP }).await;
         let mut first: VecDeque<_> = self.round().into_iter().map(|nemesis| (nemesis, 1)).collect();
@@ -103,7 +103,7 @@ impl Lane {
             if Instant::now() + COOL_DOWN > latest {
                 return;
             }
-            if !self.inject(scene, nemesis, long, latest).await && tries < ATTEMPTS_MAX {
+            if !self.inject(env, nemesis, long, latest).await && tries < ATTEMPTS_MAX {
                 first.push_back((nemesis, tries + 1));
             }
         }
@@ -112,7 +112,7 @@ impl Lane {
                 if Instant::now() + COOL_DOWN > until {
                     return;
                 }
-                self.inject(scene, nemesis, rest_ms, until).await;
+                self.inject(env, nemesis, rest_ms, until).await;
             }
         }
     }
@@ -126,21 +126,21 @@ impl Lane {
     /// Injects one fault and then pauses, at most until `until`. Returns whether the fault was observed to take effect.
     async fn inject(
         &mut self,
-        scene: &NemesisEnv,
+        env: &NemesisEnv,
         nemesis: &'static Nemesis,
         rest_ms: (u64, u64),
         until: Instant,
     ) -> bool {
-        let fault = scene.recorder.next_fault_id();
-        scene.recorder.phase(fault, nemesis.name, Phase::Begin, &[], "");
-        let case = Injection { scene, name: nemesis.name, fault, has_struck: AtomicBool::new(false) };
-        match (nemesis.strike)(&case, &mut self.chance).await {
-            Ok(()) => scene.recorder.phase(fault, nemesis.name, Phase::End, &[], ""),
-            Err(error) => scene.recorder.phase(fault, nemesis.name, Phase::Missed, &[], format!("{error:#}")),
+        let fault = env.recorder.next_fault_id();
+        env.recorder.phase(fault, nemesis.name, Phase::Begin, &[], "");
+        let injection = Injection { scene: env, name: nemesis.name, fault, has_struck: AtomicBool::new(false) };
+        match (nemesis.strike)(&injection, &mut self.chance).await {
+            Ok(()) => env.recorder.phase(fault, nemesis.name, Phase::End, &[], ""),
+            Err(error) => env.recorder.phase(fault, nemesis.name, Phase::Missed, &[], format!("{error:#}")),
         }
-        let has_struck = case.has_struck.into_inner();
+        let took_effect = injection.has_struck.into_inner();
         tokio::time::sleep_until(until.min(Instant::now() + self.chance.millis(rest_ms.0, rest_ms.1))).await;
-        has_struck
+        took_effect
     }
 }
 
@@ -157,6 +157,6 @@ mod tests {
         assert_eq!(names("all"), [NEMESES.iter().map(|nemesis| nemesis.name).collect::<Vec<_>>()]);
         assert!(names("none").is_empty());
         assert_eq!(names("kill,administration")[0].len(), 1 + ADMINISTRATION_ALL.len());
-        assert!(parse_lanes("kill,meteor").is_err_and(|error| error.to_string().contains("no nemesis meteor")));
+        assert!(parse_lanes("kill,meteor").is_err_and(|error| error.to_string().contains("unknown nemesis meteor")));
     }
 }

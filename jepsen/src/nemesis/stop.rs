@@ -11,16 +11,16 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The nemesis that gracefully stops and restarts a node.
 pub(super) const TERM: Nemesis = Nemesis {
     name: "term",
-    about: "SIGTERM: a node drains, ends with 0, and starts again",
+    about: "SIGTERM: a node drains, exits with 0, and restarts",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             victim.signal(Signal::TERM).await?;
-            let status = victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
-            case.record_effect(&[victim.id], format!("ended with {status}"));
-            tokio::time::sleep(chance.millis(0, 1_000)).await;
+            let status = victim.wait_exit(SHUTDOWN_TIMEOUT).await.context("the node did not shut down")?;
+            injection.record_effect(&[victim.id], format!("exited with {status}"));
+            tokio::time::sleep(rng.millis(0, 1_000)).await;
             victim.start().await
         })
     },

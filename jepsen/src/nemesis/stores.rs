@@ -12,10 +12,10 @@ const OUTAGE_MS: (u64, u64) = (500, 5_000);
 /// The nemesis that crashes and restarts PostgreSQL.
 pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
     name: "postgres-kill",
-    about: "PostgreSQL crashes, and starts again up to 5 s later",
+    about: "PostgreSQL crashes and restarts up to 5 s later",
     cannot: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |case, chance| kill(case, chance, case.scene.db.postgres.as_ref()),
+    strike: |injection, rng| kill(injection, rng, injection.scene.db.postgres.as_ref()),
 };
 
 /// The nemesis that pauses PostgreSQL.
@@ -24,23 +24,23 @@ pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
     about: "SIGSTOP of PostgreSQL for up to 5 s",
     cannot: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |case, chance| pause(case, chance, case.scene.db.postgres.as_ref()),
+    strike: |injection, rng| pause(injection, rng, injection.scene.db.postgres.as_ref()),
 };
 
 /// The nemesis that temporarily replaces the PostgreSQL database with an empty one.
 pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
     name: "postgres-empty",
-    about: "PostgreSQL crashes, starts again empty, and has its data back up to 5 s later",
+    about: "PostgreSQL crashes, restarts empty, and gets its data back up to 5 s later",
     cannot: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let server = case.scene.db.postgres.as_ref().context("it is not part of this run")?;
+            let server = injection.scene.db.postgres.as_ref().context("the server is not part of this run")?;
             server.kill().await?;
             server.set_empty(true)?;
             server.start().await?;
-            let empty = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
-            case.record_effect(&[], format!("empty for {empty:?}"));
+            let empty = rng.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+            injection.record_effect(&[], format!("empty for {empty:?}"));
             tokio::time::sleep(empty).await;
             server.kill().await?;
             server.set_empty(false)?;
@@ -52,10 +52,10 @@ pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
 /// The nemesis that kills Redis and restarts it empty.
 pub(super) const REDIS_KILL: Nemesis = Nemesis {
     name: "redis-kill",
-    about: "Redis is killed, and starts again, empty, up to 5 s later",
+    about: "Redis is killed and restarts empty up to 5 s later",
     cannot: |_| redis_skip_reason(),
     needs: Requirement::Redis,
-    strike: |case, chance| kill(case, chance, case.scene.db.redis.as_ref()),
+    strike: |injection, rng| kill(injection, rng, injection.scene.db.redis.as_ref()),
 };
 
 /// The nemesis that pauses Redis.
@@ -64,26 +64,26 @@ pub(super) const REDIS_PAUSE: Nemesis = Nemesis {
     about: "SIGSTOP of Redis for up to 5 s",
     cannot: |_| redis_skip_reason(),
     needs: Requirement::Redis,
-    strike: |case, chance| pause(case, chance, case.scene.db.redis.as_ref()),
+    strike: |injection, rng| pause(injection, rng, injection.scene.db.redis.as_ref()),
 };
 
-fn kill<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
+fn kill<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
     Box::pin(async move {
-        let server = server.context("it is not part of this run")?;
+        let server = server.context("the server is not part of this run")?;
         server.kill().await?;
-        let gone = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
-        case.record_effect(&[], format!("gone for {gone:?}"));
+        let gone = rng.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+        injection.record_effect(&[], format!("down for {gone:?}"));
         tokio::time::sleep(gone).await;
         server.start().await
     })
 }
 
-fn pause<'a>(case: &'a Injection<'a>, chance: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
+fn pause<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {
     Box::pin(async move {
-        let server = server.context("it is not part of this run")?;
+        let server = server.context("the server is not part of this run")?;
         server.signal(Signal::STOP).await?;
-        let stopped = chance.millis(OUTAGE_MS.0, OUTAGE_MS.1);
-        case.record_effect(&[], format!("stopped for {stopped:?}"));
+        let stopped = rng.millis(OUTAGE_MS.0, OUTAGE_MS.1);
+        injection.record_effect(&[], format!("stopped for {stopped:?}"));
         tokio::time::sleep(stopped).await;
         server.signal(Signal::CONT).await
     })

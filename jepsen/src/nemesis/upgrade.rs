@@ -17,28 +17,28 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// finalized.
 pub(super) const UPGRADE: Nemesis = Nemesis {
     name: "upgrade",
-    about: "one node after the other ends and starts again with the new build, before that with the previous one",
-    cannot: |ground: &RunProperties| {
-        (!ground.has_previous).then(|| "there is no gatewayd-previous beside gatewayd".to_owned())
+    about: "each node in turn restarts with the new build, after a rollback to the previous build if needed",
+    cannot: |properties: &RunProperties| {
+        (!properties.has_previous).then(|| "there is no gatewayd-previous next to gatewayd".to_owned())
     },
     needs: Requirement::Previous,
-    strike: |case, _| {
+    strike: |injection, _| {
         Box::pin(async move {
-            let binaries = &case.scene.db.binaries;
+            let binaries = &injection.scene.db.binaries;
             let previous = binaries.previous.as_deref().context("there is no previous build")?;
-            if case.scene.db.nodes.iter().all(|node| node.program() == binaries.gatewayd) {
-                roll_out(case, previous).await?;
+            if injection.scene.db.nodes.iter().all(|node| node.program() == binaries.gatewayd) {
+                roll_out(injection, previous).await?;
             }
-            roll_out(case, &binaries.gatewayd).await?;
-            case.record_effect(&case.scene.db.ids(), "every node runs the new build");
+            roll_out(injection, &binaries.gatewayd).await?;
+            injection.record_effect(&injection.scene.db.ids(), "every node runs the new build");
             Ok(())
         })
     },
 };
 
-async fn roll_out(case: &Injection<'_>, program: &Path) -> anyhow::Result<()> {
-    for node in &case.scene.db.nodes {
-        let node = case.claim_node(node)?;
+async fn roll_out(injection: &Injection<'_>, program: &Path) -> anyhow::Result<()> {
+    for node in &injection.scene.db.nodes {
+        let node = injection.claim_node(node)?;
         install(&node, program).await?;
     }
     Ok(())
@@ -46,7 +46,7 @@ async fn roll_out(case: &Injection<'_>, program: &Path) -> anyhow::Result<()> {
 
 async fn install(node: &Node, program: &Path) -> anyhow::Result<()> {
     node.signal(Signal::TERM).await?;
-    node.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
+    node.wait_exit(SHUTDOWN_TIMEOUT).await.context("the node did not shut down")?;
     node.install(program);
     node.start().await
 }

@@ -12,10 +12,10 @@ const FAULT_DURATION: Duration = Duration::from_secs(2);
 /// The nemesis that makes the upstream fail intermittently.
 pub(super) const FLAPS: Nemesis = Nemesis {
     name: "upstream-flaps",
-    about: "the next requests are refused, cut off in the middle, or answered by what is no HTTP",
+    about: "the upstream rejects the next requests, truncates their responses, or returns invalid HTTP",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
             let mut replies = vec![
                 json!({"act": {"status": {"status": 503, "body": null}}}),
@@ -24,9 +24,9 @@ pub(super) const FLAPS: Nemesis = Nemesis {
                 json!({"act": "close"}),
                 json!({"act": {"raw": {"bytes": b"\x16\x03 no HTTP\r\n\r\n"}}}),
             ];
-            chance.shuffle(&mut replies);
-            let times = replies.into_iter().map(|reply| (chance.range(1, 4), reply)).collect();
-            inject_responses(case, times).await
+            rng.shuffle(&mut replies);
+            let times = replies.into_iter().map(|reply| (rng.range(1, 4), reply)).collect();
+            inject_responses(injection, times).await
         })
     },
 };
@@ -34,31 +34,31 @@ pub(super) const FLAPS: Nemesis = Nemesis {
 /// The nemesis that makes the upstream report incorrect usage.
 pub(super) const WRONG_USAGE: Nemesis = Nemesis {
     name: "upstream-lies",
-    about: "the next answers say nothing of their usage, too little, too much, or what is no usage",
+    about: "the next responses report missing, understated, overstated or malformed usage",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let few = i64::try_from(chance.range(1, 10))?;
-            let much = i64::try_from(chance.range(1, EXCESS_TOKENS_MAX))?;
+            let few = i64::try_from(rng.range(1, 10))?;
+            let much = i64::try_from(rng.range(1, EXCESS_TOKENS_MAX))?;
             let mut lies =
                 vec![json!("missing"), json!({"off": -few}), json!({"off": much}), json!({"raw": "quite a lot"})];
-            chance.shuffle(&mut lies);
+            rng.shuffle(&mut lies);
             let reply = |usage| json!({"prompt_tokens": PROMPT_TOKENS, "usage": usage});
-            let times = lies.into_iter().map(|usage| (chance.range(1, 10), reply(usage))).collect();
-            inject_responses(case, times).await
+            let times = lies.into_iter().map(|usage| (rng.range(1, 10), reply(usage))).collect();
+            inject_responses(injection, times).await
         })
     },
 };
 
-async fn inject_responses(case: &Injection<'_>, times: Vec<(u64, Value)>) -> anyhow::Result<()> {
-    let upstream = &case.scene.db.upstream;
+async fn inject_responses(injection: &Injection<'_>, times: Vec<(u64, Value)>) -> anyhow::Result<()> {
+    let upstream = &injection.scene.db.upstream;
     let before = upstream.arrival_count().await?;
     upstream.inject_responses(&times).await?;
     tokio::time::sleep(FAULT_DURATION).await;
     upstream.reset_script().await?;
-    let came = upstream.arrival_count().await? - before;
-    anyhow::ensure!(came > 0, "nobody asked");
-    case.record_effect(&[], format!("{came} requests met it or what came after"));
+    let arrived = upstream.arrival_count().await? - before;
+    anyhow::ensure!(arrived > 0, "no request reached the upstream");
+    injection.record_effect(&[], format!("{arrived} requests arrived during or after the fault"));
     Ok(())
 }

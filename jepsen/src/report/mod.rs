@@ -44,7 +44,7 @@ pub(crate) fn text(verdict: Verdict, history: &RunHistory, findings: &[Finding],
     }
     let _ = writeln!(
         text,
-        "\n{} operations, {} arrivals, {} faults; largest stall of the machine {:.1} ms\nreplay: {command}",
+        "\n{} operations, {} arrivals, {} faults; longest machine stall {:.1} ms\nreplay: {command}",
         history.ops.len(),
         history.arrivals.len(),
         history.faults.len(),

@@ -36,7 +36,8 @@ pub(super) fn latency(history: &RunHistory) -> String {
 /// Plots completed operations over time by node and outcome, with the faults labeled.
 pub(super) fn timeline(history: &RunHistory) -> String {
     let nodes = history.header.nodes.max(1);
-    let mut plot = Plot::new(history, 70.0 + 60.0 * nodes as f64, "operations by node, one dot each at its end");
+    let mut plot =
+        Plot::new(history, 70.0 + 60.0 * nodes as f64, "operations by node, one dot per completed operation");
     for node in 1..=nodes {
         plot.horizontal_line(TOP + 60.0 * node as f64 - 10.0, &format!("node {node}"));
     }

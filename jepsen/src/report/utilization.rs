@@ -14,10 +14,8 @@ pub(super) fn table(shares: &[Share]) -> String {
         return text;
     }
     // Writing to a string cannot fail.
-    let _ = writeln!(
-        text,
-        "Served of what contended limits allow, in percent: lowest/median over the strikes; - is unknown\n"
-    );
+    let _ =
+        writeln!(text, "Utilization of contended limits in percent (lowest/median across faults; - means unknown)\n");
     let _ = write!(text, "{:<17}", "");
     Phase::ALL.iter().for_each(|phase| text.push_str(&format!("{:<40}", name(phase))));
     let _ = write!(text, "\n{:<17}", "nemesis");
@@ -47,10 +45,10 @@ pub(super) fn to_json(shares: &[Share]) -> Value {
         });
         cells.collect::<Map<_, _>>().into()
     };
-    let of = |nemesis: &str| -> Value {
+    let nemesis_json = |nemesis: &str| -> Value {
         Phase::ALL.into_iter().map(|phase| (name(&phase), of_phase(nemesis, phase))).collect::<Map<_, _>>().into()
     };
-    nemeses(shares).into_iter().map(|nemesis| (nemesis.to_owned(), of(nemesis))).collect::<Map<_, _>>().into()
+    nemeses(shares).into_iter().map(|nemesis| (nemesis.to_owned(), nemesis_json(nemesis))).collect::<Map<_, _>>().into()
 }
 
 struct Cell {
@@ -63,9 +61,9 @@ impl Cell {
     /// Summarizes the matching shares. Returns `None` if no window could be measured.
     fn from_shares(shares: &[Share], nemesis: &str, phase: Phase, kind: Kind) -> Option<Self> {
         let its = shares.iter().filter(|one| one.nemesis == nemesis && one.phase == phase && one.kind == kind);
-        let mut told: Vec<f64> = its.filter_map(|share| share.percent).collect();
-        told.sort_unstable_by(f64::total_cmp);
-        Some(Self { windows: told.len(), lowest: *told.first()?, median: told[told.len() / 2] })
+        let mut percents: Vec<f64> = its.filter_map(|share| share.percent).collect();
+        percents.sort_unstable_by(f64::total_cmp);
+        Some(Self { windows: percents.len(), lowest: *percents.first()?, median: percents[percents.len() / 2] })
     }
 }
 
@@ -73,8 +71,8 @@ fn nemeses(shares: &[Share]) -> BTreeSet<&str> {
     shares.iter().map(|share| share.nemesis.as_str()).collect()
 }
 
-fn name(of: &impl std::fmt::Debug) -> String {
-    format!("{of:?}").to_lowercase()
+fn name(value: &impl std::fmt::Debug) -> String {
+    format!("{value:?}").to_lowercase()
 }
 
 #[cfg(test)]

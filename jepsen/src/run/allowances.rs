@@ -34,10 +34,10 @@ pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     let keys: Vec<Key> = plan.workloads.iter().flat_map(|workload| (workload.keys)()).collect();
     let tenants = plan.workloads.iter().flat_map(|workload| (workload.tenants)());
     let of_tenant = |tenant: Tenant| {
-        let asked_by = tenant.keys.last()?.clone();
-        let model = keys.iter().find(|key| key.name == asked_by)?.model;
+        let probe_key = tenant.keys.last()?.clone();
+        let model = keys.iter().find(|key| key.name == probe_key)?.model;
         let quotas = quotas(Some(tenant.tokens_per_day), Some(tenant.budget_per_day), None);
-        Some(Allowance { of: tenant.title(), keys: tenant.keys, asked_by, model, quotas })
+        Some(Allowance { of: tenant.title(), keys: tenant.keys, asked_by: probe_key, model, quotas })
     };
     let of_key = |key: &Key| Allowance {
         of: key.name.to_owned(),

@@ -85,8 +85,8 @@ impl Client {
             let op = self.recorder.start_op(self.process, node.id, |_| call.clone());
             let outcome = match &call {
                 Call::Chat(chat) => {
-                    let made = self.made.get(&chat.key).map(|secret| secret.key.as_str());
-                    let key = made.or_else(|| self.keys.get(&chat.key).map(String::as_str));
+                    let created_key = self.made.get(&chat.key).map(|secret| secret.key.as_str());
+                    let key = created_key.or_else(|| self.keys.get(&chat.key).map(String::as_str));
                     self.http.call(&node, op, chat, key.unwrap_or_default()).await
                 }
                 Call::SetLimit { register, value } => self.admin.set_limit(&node, register, *value, None).await,
@@ -100,15 +100,15 @@ impl Client {
                 Call::CreateKey { key } => self.create(&node, key).await,
                 Call::RevokeKey { key } => match self.made.get(key) {
                     Some(secret) => self.admin.revoke(&node, &secret.id).await,
-                    None => Outcome::Fail("the key was not made".to_owned()),
+                    None => Outcome::Fail("the key was not created".to_owned()),
                 },
             };
             if let (Call::GetLimit { register }, Outcome::Ok(Held::Limit { value, version })) = (&call, &outcome) {
                 self.read.insert(register.clone(), (*value, *version));
             }
-            let was_refused = outcome == Outcome::Fail("not connected".to_owned());
+            let was_connect_refused = outcome == Outcome::Fail("not connected".to_owned());
             self.recorder.finish_op(op, outcome);
-            if was_refused {
+            if was_connect_refused {
                 sleep(CONNECT_BACKOFF).await;
             }
         }

@@ -62,7 +62,7 @@ pub(crate) struct Plan {
 /// Returns an error if the harness or the machine fails, in which case there is no verdict.
 pub(crate) async fn run(plan: &Plan, bar: &ProgressBar) -> anyhow::Result<Verdict> {
     let nodes_dir = plan.out.join("nodes");
-    std::fs::create_dir_all(&nodes_dir).with_context(|| format!("cannot make {}", nodes_dir.display()))?;
+    std::fs::create_dir_all(&nodes_dir).with_context(|| format!("cannot create {}", nodes_dir.display()))?;
     let nodes_dir = nodes_dir.canonicalize()?;
     let recorder = Arc::new(Recorder::new(&plan.out.join(report::HISTORY))?);
     let worked = execute(plan, &nodes_dir, &recorder, bar).await;
@@ -73,7 +73,7 @@ pub(crate) async fn run(plan: &Plan, bar: &ProgressBar) -> anyhow::Result<Verdic
     bar.set_message("checking");
     // A search can take a long time, and Ctrl-C must still work during it.
     let judged = tokio::task::spawn_blocking(move || (checker::check_all(&history), history));
-    let (findings, history) = judged.await.context("a checker broke off")?;
+    let (findings, history) = judged.await.context("a checker panicked")?;
     let verdict = report::write(&plan.out, &history, &findings, &plan.command)?;
     Ok(verdict)
 }
@@ -83,15 +83,15 @@ async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &Progre
     let named = nemesis::parse_lanes(&plan.nemesis)?;
     let tenants: Vec<Tenant> = plan.workloads.iter().flat_map(|workload| (workload.tenants)()).collect();
     let is_contended = pools.iter().any(|pool| pool.is_contended) || tenants.iter().any(|tenant| tenant.is_contended);
-    let ground = RunProperties {
+    let properties = RunProperties {
         nodes: plan.nodes,
         has_clocks: plan.with_clocks,
         has_previous: plan.binaries.previous.is_some(),
         measured: is_contended.then_some(plan.time),
     };
-    let (lanes, skipped) = nemesis::lanes(&named, plan.seed, &ground);
-    let asked = named.iter().flatten().map(|nemesis| nemesis.name.to_owned());
-    let asked = asked.filter(|name| skipped.iter().all(|(other, _)| other != name)).collect();
+    let (lanes, skipped) = nemesis::lanes(&named, plan.seed, &properties);
+    let requested = named.iter().flatten().map(|nemesis| nemesis.name.to_owned());
+    let requested = requested.filter(|name| skipped.iter().all(|(other, _)| other != name)).collect();
     let purses = plan.workloads.iter().flat_map(|workload| (workload.keys)()).filter(|key| key.purse.is_some());
     recorder.record(EventKind::Run(Header {
         seed: plan.seed,
@@ -99,7 +99,7 @@ async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &Progre
         time_s: plan.time.as_secs(),
         workloads: plan.workloads.iter().map(|workload| workload.name.to_owned()).collect(),
         nemesis: plan.nemesis.clone(),
-        asked,
+        asked: requested,
         fabric: match fabric::is_inside() {
             _ if plan.nodes == 1 => "none",
             true => "network namespaces, bridges and nftables",
@@ -115,8 +115,9 @@ async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &Progre
     }));
     bar.set_message("starting");
     recorder.stage("start");
-    let needs =
-        |what| named.iter().flatten().any(|nemesis| nemesis.needs == what && (nemesis.cannot)(&ground).is_none());
+    let needs = |requirement| {
+        named.iter().flatten().any(|nemesis| nemesis.needs == requirement && (nemesis.cannot)(&properties).is_none())
+    };
     let setup = Setup {
         binaries: plan.binaries.clone(),
         nodes: plan.nodes,
@@ -135,8 +136,8 @@ async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &Progre
         with_previous: needs(Requirement::Previous),
         sabotage: plan.sabotage.clone(),
     };
-    let own = needs(Requirement::Pool).then(nemesis::administered_pool);
-    let pools: Vec<Pool> = pools.into_iter().chain(own).collect();
+    let admin_pool = needs(Requirement::Pool).then(nemesis::administered_pool);
+    let pools: Vec<Pool> = pools.into_iter().chain(admin_pool).collect();
     let db = Arc::new(Db::start(&setup, dir, &pools).await?);
     let outcome = exercise(plan, &db, recorder, lanes, bar).await;
     db.stop().await;
@@ -160,8 +161,8 @@ async fn exercise(
     side.spawn(show_progress(bar.clone(), recorder.clone(), plan.time));
     let mut nemeses = JoinSet::new();
     for lane in lanes {
-        let scene = NemesisEnv { db: db.clone(), recorder: recorder.clone() };
-        nemeses.spawn(async move { lane.run(&scene, until, until + OVERTIME_MAX).await });
+        let env = NemesisEnv { db: db.clone(), recorder: recorder.clone() };
+        nemeses.spawn(async move { lane.run(&env, until, until + OVERTIME_MAX).await });
     }
     let (over, is_over) = tokio::sync::watch::channel(false);
     let mut clients = clients::start_clients(plan, db, recorder, &keys, &is_over)?;
@@ -172,14 +173,14 @@ async fn exercise(
     recorder.stage("mend");
     let healed = db.heal().await;
     let ended = tokio::time::timeout(CLIENT_STOP_TIMEOUT, async { while clients.join_next().await.is_some() {} }).await;
-    ended.context("clients did not end")?;
+    ended.context("the clients did not stop")?;
     if let Err(error) = healed {
         side.shutdown().await;
         let ended = error.downcast_ref::<EarlyExit>().is_some();
         recorder.record(EventKind::Unmended { error: format!("{error:#}"), ended });
         return Ok(());
     }
-    bar.set_message("waiting for rest");
+    bar.set_message("waiting for the cluster to become idle");
     recorder.stage("quiet");
     wait_cluster_idle(db).await;
     side.shutdown().await;
@@ -208,7 +209,7 @@ async fn create_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static st
         if let Some(limit) = purse {
             let used = i64::try_from(limit - PURSE_TOKENS)?;
             let outcome = db.admin().adjust(db.node(1)?, name, used).await;
-            anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "the purse {name} was not made: {outcome:?}");
+            anyhow::ensure!(matches!(outcome, Outcome::Ok(_)), "cannot set up the quota of key {name}: {outcome:?}");
         }
     }
     Ok(keys)

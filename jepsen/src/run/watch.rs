@@ -19,10 +19,10 @@ pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
     let mut worst_us = 0;
     let mut noted_us = clock::boot_us();
     loop {
-        let began_us = clock::boot_us();
+        let started_us = clock::boot_us();
         sleep(Duration::from_millis(1)).await;
         let now_us = clock::boot_us();
-        worst_us = worst_us.max((now_us - began_us).saturating_sub(1_000));
+        worst_us = worst_us.max((now_us - started_us).saturating_sub(1_000));
         if now_us - noted_us >= 1_000_000 {
             recorder.record(EventKind::Stall { us: worst_us });
             (worst_us, noted_us) = (0, now_us);
@@ -55,9 +55,9 @@ pub(super) async fn drain_upstream(db: Arc<Db>, recorder: Arc<Recorder>) {
 }
 
 pub(super) async fn show_progress(bar: ProgressBar, recorder: Arc<Recorder>, time: Duration) {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
-        bar.set_position(began.elapsed().min(time).as_secs());
+        bar.set_position(started_at.elapsed().min(time).as_secs());
         bar.set_message(format!("{} operations", recorder.ops()));
         sleep(Duration::from_millis(250)).await;
     }

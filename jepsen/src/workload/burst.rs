@@ -14,7 +14,7 @@ const KEY: &str = "burst";
 /// The `burst` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "burst",
-    about: "waves over a trickle, of a bucket that fills up between them and of one that never does; late refunds",
+    about: "request waves over light traffic, on a bucket that refills fully and one that never does; late refunds",
     pools,
     keys,
     tenants: Vec::new,

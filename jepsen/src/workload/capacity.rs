@@ -10,7 +10,7 @@ const KEY: &str = "capacity";
 /// The `capacity` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "capacity",
-    about: "rate, tokens and permits over mixed models and priorities, at more than the limits",
+    about: "load above the request, token and concurrency limits, with mixed models and priorities",
     pools,
     keys,
     tenants: Vec::new,

@@ -20,7 +20,7 @@ const POOL: &str = "unlimited";
 /// The `contended` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "contended",
-    about: "limits of models and keys, each of one kind and asked for more than it allows at every node, all the time",
+    about: "models and keys with one limit each, and constant demand above that limit on every node",
     pools,
     keys,
     tenants,

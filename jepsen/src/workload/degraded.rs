@@ -11,7 +11,7 @@ const KEY: &str = "degraded";
 /// The `degraded` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "degraded",
-    about: "pools of each degraded mode, asked for more than they have",
+    about: "one pool for each degraded mode, with demand above its limits",
     pools,
     keys,
     tenants: Vec::new,

@@ -92,7 +92,7 @@ pub(crate) fn parse_list(list: &str) -> anyhow::Result<Vec<&'static Workload>> {
     let find = |name: &str| {
         let known = || WORKLOADS.iter().map(|workload| workload.name).collect::<Vec<_>>().join(", ");
         let found = WORKLOADS.iter().find(|workload| workload.name == name.trim());
-        found.ok_or_else(|| anyhow::anyhow!("there is no workload {name}; there are {}", known()))
+        found.ok_or_else(|| anyhow::anyhow!("unknown workload {name}; the workloads are {}", known()))
     };
     list.split(',').map(find).collect()
 }

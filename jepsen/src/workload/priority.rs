@@ -15,7 +15,7 @@ const BACKLOG_CLIENTS: u64 = 30;
 /// The `priority` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "priority",
-    about: "a queue that is always full, and urgent requests that must pass it",
+    about: "a queue that is always full, and urgent requests that must overtake it",
     pools,
     keys,
     tenants: Vec::new,

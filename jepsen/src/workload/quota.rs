@@ -15,7 +15,7 @@ const SMALL_QUOTA: u64 = 30_000;
 /// The `quota` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "quota",
-    about: "a day's tokens or money of ample and scarce keys, added up after the run",
+    about: "keys with large and small daily token quotas or budgets, reconciled after the run",
     pools,
     keys,
     tenants: Vec::new,

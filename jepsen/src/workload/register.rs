@@ -13,7 +13,7 @@ const FIELDS: [&str; 2] = ["concurrent", "rps"];
 /// The `register` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "register",
-    about: "two limits of two pools each, set, compared-and-set and read on any node, to be linearizable",
+    about: "writes, compare-and-sets and reads of pool limits on any node, which must be linearizable",
     pools,
     keys: Vec::new,
     tenants: Vec::new,
@@ -25,9 +25,9 @@ fn pools() -> Vec<Pool> {
 }
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
-    let of = |pool: &str, field: &str| Register { pool: pool.to_owned(), field: field.to_owned() };
+    let register = |pool: &str, field: &str| Register { pool: pool.to_owned(), field: field.to_owned() };
     let registers: Vec<Register> =
-        NAMES.iter().flat_map(|pool| FIELDS.iter().map(move |field| of(pool, field))).collect();
+        NAMES.iter().flat_map(|pool| FIELDS.iter().map(move |field| register(pool, field))).collect();
     let client =
         |_| -> Box<dyn Generator> { Box::new(Registers { registers: registers.clone(), pause_ms: (100, 500) }) };
     (0..2 + nodes).map(client).collect()

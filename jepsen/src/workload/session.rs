@@ -16,7 +16,7 @@ const SMALL_BUDGET: u64 = 30_000;
 /// The `session` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "session",
-    about: "budgets of agents' runs, an ample and a scarce one, added up after the run",
+    about: "a large and a small agent session budget, reconciled after the run",
     pools,
     keys,
     tenants: Vec::new,

@@ -16,7 +16,7 @@ const SMALL_QUOTA: u64 = 30_000;
 /// The `limited` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "limited",
-    about: "keys with rates, concurrency, a budget and a day's tokens, of a user and a team with limits",
+    about: "keys with rate, concurrency, budget and daily token limits, whose user and team also have limits",
     pools,
     keys,
     tenants,

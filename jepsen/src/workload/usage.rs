@@ -12,7 +12,7 @@ const POOL: &str = "long";
 /// The `usage` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "usage",
-    about: "long answers, many of which are left in the middle: each has its row",
+    about: "long responses, many of which the client abandons; each must have a usage record",
     pools,
     keys,
     tenants: Vec::new,

@@ -26,20 +26,20 @@ impl DataDir {
     ///
     /// Returns an error if the directory cannot be created or written, or another process has locked it.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
-        let shown = path.display();
+        let display_path = path.display();
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(path)
-            .with_context(|| format!("failed to create the data directory {shown}"))?;
+            .with_context(|| format!("failed to create the data directory {display_path}"))?;
         let lock =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path.join("gatewayd.lock"));
-        let lock = lock.with_context(|| format!("failed to write to the data directory {shown}"))?;
+        let lock = lock.with_context(|| format!("failed to write to the data directory {display_path}"))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
-            Err(TryLockError::WouldBlock) => bail!("the data directory {shown} is in use by another process"),
+            Err(TryLockError::WouldBlock) => bail!("the data directory {display_path} is in use by another process"),
             Err(TryLockError::Error(error)) => {
-                Err(error).with_context(|| format!("failed to lock the data directory {shown}"))
+                Err(error).with_context(|| format!("failed to lock the data directory {display_path}"))
             }
         }
     }

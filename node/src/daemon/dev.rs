@@ -178,9 +178,9 @@ pub(super) struct Banner {
 impl Banner {
     /// Chooses the model of the examples: a built-in one if there is one.
     fn from_config(config: &Config) -> Self {
-        let named = || config.api.pools().filter(|(label, _)| !label.contains('*'));
-        let built_in = named().find(|(_, pool)| pool.dialect == Dialect::Loopback);
-        let model = built_in.or_else(|| named().next()).map(|(label, _)| label.to_owned());
+        let exact_pools = || config.api.pools().filter(|(label, _)| !label.contains('*'));
+        let built_in = exact_pools().find(|(_, pool)| pool.dialect == Dialect::Loopback);
+        let model = built_in.or_else(|| exact_pools().next()).map(|(label, _)| label.to_owned());
         let admin_key = config.api.identity.admin_key.clone();
         Self { model, found: Vec::new(), asked: false, opens: false, admin_key }
     }

@@ -115,20 +115,25 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<DiscoveredProvider> {
 
 /// Adds the models of the local servers that respond.
 pub(super) fn add_local(config: &mut Config) -> Vec<DiscoveredProvider> {
-    let answering = LOCAL_SERVERS.iter().filter_map(|(name, port)| {
+    let responding = LOCAL_SERVERS.iter().filter_map(|(name, port)| {
         let address = SocketAddr::from(([127, 0, 0, 1], *port));
         Some((format!("{name} at {address}"), address, fetch_models(address)?))
     });
-    answering.filter_map(|(by, address, models)| add_server(config, by, address, models)).collect()
+    responding.filter_map(|(source, address, models)| add_server(config, source, address, models)).collect()
 }
 
-fn add_server(config: &mut Config, by: String, address: SocketAddr, models: Vec<String>) -> Option<DiscoveredProvider> {
+fn add_server(
+    config: &mut Config,
+    source: String,
+    address: SocketAddr,
+    models: Vec<String>,
+) -> Option<DiscoveredProvider> {
     let example = models.first()?.clone();
     for model in &models {
         let pool = Pool { base_url: format!("http://{address}/v1"), ..Pool::default() };
         config.provider.local.pools.entry(model.clone()).or_insert(pool);
     }
-    Some(DiscoveredProvider { by, models, example })
+    Some(DiscoveredProvider { by: source, models, example })
 }
 
 /// Returns the models that an OpenAI-compatible server lists, or `None` if no server responds.
@@ -138,17 +143,17 @@ fn fetch_models(address: SocketAddr) -> Option<Vec<String>> {
     // An HTTP/1.0 response is never chunked, and ends when the connection closes.
     let request = format!("GET /v1/models HTTP/1.0\r\nHost: {address}\r\nAccept: application/json\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
-    let began = clock::boot();
-    let mut answer = Vec::new();
+    let started = clock::boot();
+    let mut response = Vec::new();
     let mut reader = stream.take(BYTES_MAX);
-    let mut piece = [0; 4_096];
-    while let Ok(read) = reader.read(&mut piece) {
-        answer.extend_from_slice(&piece[..read]);
-        if read == 0 || clock::boot() > began + RESPONSE_TIMEOUT {
+    let mut chunk = [0; 4_096];
+    while let Ok(read) = reader.read(&mut chunk) {
+        response.extend_from_slice(&chunk[..read]);
+        if read == 0 || clock::boot() > started + RESPONSE_TIMEOUT {
             break;
         }
     }
-    let text = String::from_utf8_lossy(&answer);
+    let text = String::from_utf8_lossy(&response);
     let (head, body) = text.split_once("\r\n\r\n")?;
     let list: Value = serde_json::from_str(body).ok().filter(|_| head.contains(" 200 "))?;
     let models = list["data"].as_array()?.iter().filter_map(|model| model["id"].as_str().map(str::to_owned));

@@ -25,14 +25,16 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
         .with_context(|| format!("{source}: `{directives}` is not a valid log filter"))?;
     // This module logs unknown `database_url` parameters with their values, so a typo could expose a password.
     let filter = filter.add_directive("sqlx_postgres::options=off".parse()?);
-    let lines = tracing_subscriber::registry().with(filter).with(LogRateLimiter::default());
+    let subscriber = tracing_subscriber::registry().with(filter).with(LogRateLimiter::default());
     let is_json = log.format == LogFormat::Json;
-    let shown = fmt::layer().with_writer(move || TracedLine { is_json });
+    let output_layer = fmt::layer().with_writer(move || TracedLine { is_json });
     let started = match log.format {
-        LogFormat::Json => {
-            lines.with(shown.json().flatten_event(true).with_current_span(true).with_span_list(false)).try_init()
+        LogFormat::Json => subscriber
+            .with(output_layer.json().flatten_event(true).with_current_span(true).with_span_list(false))
+            .try_init(),
+        LogFormat::Human => {
+            subscriber.with(output_layer.with_target(false).with_ansi(std::io::stderr().is_terminal())).try_init()
         }
-        LogFormat::Human => lines.with(shown.with_target(false).with_ansi(std::io::stderr().is_terminal())).try_init(),
     };
     started.map_err(|error| anyhow::anyhow!("failed to initialize logging: {error}"))
 }

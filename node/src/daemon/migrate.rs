@@ -40,11 +40,11 @@ pub(super) fn run(args: &FileArgs) -> Result<ExitCode, Vec<String>> {
 }
 
 async fn migrate(url: &str) -> Result<(), DatabaseError> {
-    let began = clock::boot();
+    let started = clock::boot();
     loop {
         let database = Database::open(url).await?;
         match database.prepare().await {
-            Err(error) if database.is_unavailable(&error) && clock::boot() < began + CONNECT_TIMEOUT => {
+            Err(error) if database.is_unavailable(&error) && clock::boot() < started + CONNECT_TIMEOUT => {
                 // A closed standard error is no reason to stop.
                 let _ = writeln!(std::io::stderr(), "gatewayd: {error}; waiting for the database");
                 database.close().await;

@@ -29,12 +29,12 @@ pub enum ExpiryStatus {
     Past,
 }
 
-/// Returns the current status of a certificate that expires at `ends`, in seconds since the Unix epoch.
-pub fn expiry_status(ends: u64) -> ExpiryStatus {
+/// Returns the current status of a certificate that expires at `expires_at`, in seconds since the Unix epoch.
+pub fn expiry_status(expires_at: u64) -> ExpiryStatus {
     let now = clock::cluster_wall_us() / 1_000_000;
-    match ends {
-        _ if ends <= now => ExpiryStatus::Past,
-        _ if ends - now <= EXPIRY_WARNING_S => ExpiryStatus::Soon,
+    match expires_at {
+        _ if expires_at <= now => ExpiryStatus::Past,
+        _ if expires_at - now <= EXPIRY_WARNING_S => ExpiryStatus::Soon,
         _ => ExpiryStatus::Far,
     }
 }
@@ -104,7 +104,7 @@ impl Changes {
         }
         match read.and_then(|pem| tls.reload(node, pem)) {
             Ok(()) => {
-                let ends = tls.expiries().iter().map(|ending| ending.ends).min().map(format_time).unwrap_or_default();
+                let ends = tls.expiries().iter().map(|expiry| expiry.ends).min().map(format_time).unwrap_or_default();
                 tracing::info!(ends, "reloaded the certificates; new connections will use them");
                 *self = Self::default();
             }
@@ -123,21 +123,21 @@ impl Changes {
 struct ExpiryWarnings(BTreeMap<&'static str, (ExpiryStatus, u64)>);
 
 impl ExpiryWarnings {
-    fn report(&mut self, endings: &[CertExpiry]) {
+    fn report(&mut self, expiries: &[CertExpiry]) {
         let now_us = clock::boot_us();
-        for ending in endings {
-            let near = ending.expiry_status();
-            let before = self.0.get(ending.key);
+        for expiry in expiries {
+            let near = expiry.expiry_status();
+            let before = self.0.get(expiry.key);
             if near == ExpiryStatus::Far
                 || before.is_some_and(|(known, at_us)| *known == near && now_us - at_us < DAY_S * 1_000_000)
             {
                 continue;
             }
-            self.0.insert(ending.key, (near, now_us));
+            self.0.insert(expiry.key, (near, now_us));
             if near == ExpiryStatus::Past {
-                tracing::error!("{}: {ending}", ending.key);
+                tracing::error!("{}: {expiry}", expiry.key);
             } else {
-                tracing::warn!("{}: {ending}", ending.key);
+                tracing::warn!("{}: {expiry}", expiry.key);
             }
         }
     }

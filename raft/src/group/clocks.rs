@@ -82,10 +82,10 @@ impl Clocks {
 
     /// Compares the members' clocks, and converts their offsets from this node's clock into offsets from the majority's
     /// time.
-    pub(super) fn compare(&self, own: NodeId, members: &mut [(Member, Option<MemberStatus>)]) {
+    pub(super) fn compare(&self, own_id: NodeId, members: &mut [(Member, Option<MemberStatus>)]) {
         let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
-        let of_voters = members.iter().filter(|(member, _)| member.role == Role::Voter);
-        let ahead: Vec<i64> = of_voters.filter_map(|(_, standing)| standing.as_ref()?.clock_ahead_us).collect();
+        let voter_statuses = members.iter().filter(|(member, _)| member.role == Role::Voter);
+        let ahead: Vec<i64> = voter_statuses.filter_map(|(_, status)| status.as_ref()?.clock_ahead_us).collect();
         self.0.lock().is_known |= ahead.len() > voters / 2;
         let agreed = majority_offset(ahead, voters);
         match agreed {
@@ -97,15 +97,15 @@ impl Clocks {
             None => {}
         }
         let mut now = ClockComparison { ahead_us: BTreeMap::new(), is_agreed: agreed.is_some() };
-        for (member, standing) in members {
-            let Some(ahead) = standing.as_mut().and_then(|standing| standing.clock_ahead_us.as_mut()) else { continue };
+        for (member, status) in members {
+            let Some(ahead) = status.as_mut().and_then(|status| status.clock_ahead_us.as_mut()) else { continue };
             *ahead = ahead.saturating_sub(agreed.unwrap_or(0));
             now.ahead_us.insert(member.id, *ahead);
         }
-        self.log(own, now);
+        self.log(own_id, now);
     }
 
-    fn log(&self, own: NodeId, now: ClockComparison) {
+    fn log(&self, own_id: NodeId, now: ClockComparison) {
         let mut state = self.0.lock();
         let at_us = clock::boot_us();
         state.reported.retain(|node, _| now.skewed_members().any(|(off, _)| off == *node));
@@ -123,7 +123,7 @@ impl Clocks {
                 );
             } else {
                 tracing::warn!(
-                    "the clock of node {node} is {seconds} s {side} the clock of node {own}; check time \
+                    "the clock of node {node} is {seconds} s {side} the clock of node {own_id}; check time \
                      synchronization on both nodes"
                 );
             }

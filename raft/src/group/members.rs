@@ -70,20 +70,20 @@ pub struct MemberStatus {
 }
 
 impl From<peer::StatusResponse> for MemberStatus {
-    fn from(answer: peer::StatusResponse) -> Self {
-        let now = peer::Mark { index: answer.digest_at, digest: answer.digest };
-        let marks = answer.marks.into_iter().chain([now]);
-        let marks = marks.filter_map(|mark| Some((mark.index, u128::from_le_bytes(mark.digest.try_into().ok()?))));
+    fn from(response: peer::StatusResponse) -> Self {
+        let now = peer::Mark { index: response.digest_at, digest: response.digest };
+        let digests = response.marks.into_iter().chain([now]);
+        let digests = digests.filter_map(|mark| Some((mark.index, u128::from_le_bytes(mark.digest.try_into().ok()?))));
         Self {
-            term: answer.term,
-            leader: answer.leader,
-            applied: answer.applied,
-            marks: marks.collect(),
-            form: answer.form,
-            is_damaged: answer.damaged,
-            version: answer.version,
-            level: answer.level.max(1),
-            certificate_ends: Some(answer.certificate_ends).filter(|ends| *ends > 0),
+            term: response.term,
+            leader: response.leader,
+            applied: response.applied,
+            marks: digests.collect(),
+            form: response.form,
+            is_damaged: response.damaged,
+            version: response.version,
+            level: response.level.max(1),
+            certificate_ends: Some(response.certificate_ends).filter(|expires_at| *expires_at > 0),
             clock_ahead_us: None,
         }
     }
@@ -142,24 +142,24 @@ impl Participant {
     }
 
     async fn query_statuses(&self, thorough: bool) -> Vec<(Member, Option<MemberStatus>)> {
-        let within = if thorough { INSPECT_TIMEOUT } else { SURVEY_TIMEOUT };
-        let asked = self.members().into_iter().map(|member| async move {
-            let asked = clocks::ClockProbe::now();
-            let answer = if member.id == self.identity().node_id {
+        let timeout = if thorough { INSPECT_TIMEOUT } else { SURVEY_TIMEOUT };
+        let query = self.members().into_iter().map(|member| async move {
+            let query = clocks::ClockProbe::now();
+            let response = if member.id == self.identity().node_id {
                 Some(self.inner.peer_service.local_status(thorough))
             } else {
-                let asked = network::status(self.dial(), member.id, &member.addr, thorough);
-                let within = self.dial().round_trips().timeout(member.id, within);
-                let answer = tokio::time::timeout(within, asked).await.ok();
-                answer.and_then(|answer| self.dial().handle_response(member.id, answer))
+                let query = network::status(self.dial(), member.id, &member.addr, thorough);
+                let timeout = self.dial().round_trips().timeout(member.id, timeout);
+                let response = tokio::time::timeout(timeout, query).await.ok();
+                response.and_then(|response| self.dial().handle_response(member.id, response))
             };
-            let standing = answer.map(|answer| {
-                let clock_ahead_us = asked.ahead_us(answer.wall_us);
-                MemberStatus { clock_ahead_us, ..MemberStatus::from(answer) }
+            let status = response.map(|response| {
+                let clock_ahead_us = query.ahead_us(response.wall_us);
+                MemberStatus { clock_ahead_us, ..MemberStatus::from(response) }
             });
-            (member, standing)
+            (member, status)
         });
-        let mut members = futures_util::future::join_all(asked).await;
+        let mut members = futures_util::future::join_all(query).await;
         self.inner.clocks.compare(self.identity().node_id, &mut members);
         members
     }
@@ -224,7 +224,7 @@ impl Participant {
             let others = others.filter(|(member, _)| member.role == Role::Voter && Some(member.id) != leader);
             let stays = |id| self.inner.applier.with_machine(|machine| !machine.is_leaving(id));
             others
-                .filter_map(|(member, standing)| Some((stays(member.id), standing?.applied, member.id)))
+                .filter_map(|(member, status)| Some((stays(member.id), status?.applied, member.id)))
                 .max()
                 .map(|(.., id)| id)
         })
@@ -274,8 +274,8 @@ impl Participant {
             };
             match changed {
                 ChangeResult::Done(index) => return Ok(index),
-                ChangeResult::Refused(why) => return Err(ChangeError::Refused(why)),
-                ChangeResult::Unknown(why) => return Err(ChangeError::Indeterminate(why)),
+                ChangeResult::Refused(reason) => return Err(ChangeError::Refused(reason)),
+                ChangeResult::Unknown(reason) => return Err(ChangeError::Indeterminate(reason)),
                 ChangeResult::NotLeader(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }

@@ -65,13 +65,13 @@ impl Confirmations {
         if since.saturating_sub(network_us) > ISOLATED_AFTER_US { Contact::Alone } else { Contact::Confirmed }
     }
 
-    fn record(&self, answer: Result<(), Code>) {
-        match answer {
+    fn record(&self, result: Result<(), Code>) {
+        match result {
             Ok(()) => self.at_us.store(clock::boot_us(), Ordering::Relaxed),
             Err(Code::NotFound) => {}
             Err(_) => return,
         }
-        self.is_removed.store(answer.is_err(), Ordering::Relaxed);
+        self.is_removed.store(result.is_err(), Ordering::Relaxed);
     }
 }
 
@@ -84,8 +84,8 @@ pub(super) async fn run(group: Participant, reporter: &jobs::Reporter) {
         let confirmed_us = group.inner.confirmed.at_us.load(Ordering::Relaxed);
         let asking = group.clone();
         tokio::spawn(async move {
-            let answer = tokio::time::timeout(CHECK_TIMEOUT, check_once(&asking)).await;
-            asking.inner.confirmed.record(answer.unwrap_or(Err(Code::DeadlineExceeded)));
+            let result = tokio::time::timeout(CHECK_TIMEOUT, check_once(&asking)).await;
+            asking.inner.confirmed.record(result.unwrap_or(Err(Code::DeadlineExceeded)));
         });
         tokio::time::sleep(CHECK_INTERVAL).await;
         if group.inner.confirmed.at_us.load(Ordering::Relaxed) > confirmed_us {

@@ -96,14 +96,14 @@ fn distant(round_trip_us: u64) -> Option<Duration> {
 
 /// Runs the probes of all current members until the node leaves the cluster.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
-    let own = group.identity().node_id;
+    let own_id = group.identity().node_id;
     let mut probes: BTreeMap<(NodeId, String), JoinSet<()>> = BTreeMap::new();
     while !group.has_ended() {
         let members = group.members();
         let is_member = |id: NodeId, addr: &str| members.iter().any(|member| member.id == id && member.addr == addr);
         probes.retain(|(id, addr), _| is_member(*id, addr));
         group.dial().retain_channels(is_member);
-        for Member { id, addr, .. } in members.iter().filter(|member| member.id != own) {
+        for Member { id, addr, .. } in members.iter().filter(|member| member.id != own_id) {
             let start = |lane| probe(group.dial().clone(), *id, addr.clone(), lane);
             probes.entry((*id, addr.clone())).or_insert_with(|| Lane::ALL.into_iter().map(start).collect());
         }
@@ -116,17 +116,17 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
 }
 
 /// Sends requests on one persistent channel, which reconnects it if necessary.
-async fn probe(dial: Dialer, node: NodeId, addr: String, lane: Lane) {
+async fn probe(dialer: Dialer, node: NodeId, addr: String, lane: Lane) {
     let mut was_connected = false;
     loop {
         let sent_at = Instant::now();
-        let is_connected = network::ping(&dial, node, &addr, lane).await.is_ok();
+        let is_connected = network::ping(&dialer, node, &addr, lane).await.is_ok();
         match (is_connected, lane) {
             (false, _) => tokio::time::sleep(PROBE_INTERVAL).await,
             // This request included the handshakes, so the next one is the first sample.
             (true, Lane::Control) if !was_connected => {}
             (true, Lane::Control) => {
-                dial.round_trips().record(node, sent_at.elapsed());
+                dialer.round_trips().record(node, sent_at.elapsed());
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }
             (true, _) => tokio::time::sleep(CHECK_INTERVAL).await,

@@ -68,13 +68,13 @@ impl Interval {
     fn between(before: &ClockReading, now: &ClockReading) -> Self {
         let timers = now.timers.saturating_duration_since(before.timers);
         let boot = Duration::from_micros(now.boot_us.saturating_sub(before.boot_us));
-        let set_us = (now.wall_us.cast_signed() - before.wall_us.cast_signed())
+        let wall_jump_us = (now.wall_us.cast_signed() - before.wall_us.cast_signed())
             .saturating_sub(now.boot_us.cast_signed() - before.boot_us.cast_signed());
         let notable = |stall: Duration| if stall >= STALL_THRESHOLD { stall } else { Duration::ZERO };
         Self {
             asleep: notable(boot.saturating_sub(timers)),
             stopped: notable(timers.saturating_sub(POLL_INTERVAL)),
-            set_us: if set_us.unsigned_abs() > clocks::SKEW_MAX_US { set_us } else { 0 },
+            set_us: if wall_jump_us.unsigned_abs() > clocks::SKEW_MAX_US { wall_jump_us } else { 0 },
         }
     }
 
@@ -103,19 +103,19 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     while !group.has_ended() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let now = ClockReading::now();
-        let seen = Interval::between(&before, &now);
+        let interval = Interval::between(&before, &now);
         before = now;
-        seen.log();
+        interval.log();
         reporter.success();
-        let still = seen.stopped + seen.asleep;
-        if !still.is_zero() {
-            let still_us = u64::try_from(still.as_micros()).unwrap_or(u64::MAX);
-            group.inner.stalls.all_us.fetch_add(still_us, Ordering::Relaxed);
-            *group.inner.stalls.last.lock() = Some((Instant::now(), still));
+        let stall = interval.stopped + interval.asleep;
+        if !stall.is_zero() {
+            let stall_us = u64::try_from(stall.as_micros()).unwrap_or(u64::MAX);
+            group.inner.stalls.all_us.fetch_add(stall_us, Ordering::Relaxed);
+            *group.inner.stalls.last.lock() = Some((Instant::now(), stall));
         }
         // Compare clocks with the other members if they might have diverged or have not been compared yet.
-        let is_news = seen != Interval::default() || !group.inner.clocks.is_known();
-        if is_news && group.peer_address().is_some() {
+        let needs_comparison = interval != Interval::default() || !group.inner.clocks.is_known();
+        if needs_comparison && group.peer_address().is_some() {
             let group = group.clone();
             tokio::spawn(async move { group.survey().await });
         }

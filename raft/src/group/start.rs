@@ -261,20 +261,20 @@ pub(crate) fn random() -> Result<[u8; 16], StartError> {
 
 /// Starts Raft, initializes a new single-node cluster if necessary, and returns the node's start state.
 ///
-/// Election timeouts stay disabled until [`settle`] runs, so that they cannot interfere with the election that this
-/// function triggers.
+/// Election timeouts stay disabled until [`enable_elections`] runs, so that they cannot interfere with the election
+/// that this function triggers.
 pub(crate) async fn start_raft(
     settings: &Settings,
     identity: &Identity,
     store: Store,
     applier: Applier,
-    dial: &Dialer,
+    dialer: &Dialer,
 ) -> Result<(Raft<TypeConfig, Applier>, StartState), StartError> {
     let fatal = |error: &dyn std::fmt::Display| StartError::Consensus(error.to_string());
     let openraft = settings.to_openraft("tokligence")?;
-    let network = Network::new(dial.clone());
+    let network = Network::new(dialer.clone());
     let raft = Raft::new(settings.node_id, openraft, network, store, applier).await.map_err(|error| fatal(&error))?;
-    let standing = if raft.is_initialized().await.map_err(|error| fatal(&error))? {
+    let start_state = if raft.is_initialized().await.map_err(|error| fatal(&error))? {
         // Query the Raft state directly, because the metrics are not up to date at this point.
         let me = settings.node_id;
         let voters = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me])).await;
@@ -293,7 +293,7 @@ pub(crate) async fn start_raft(
     } else {
         StartState::Member
     };
-    Ok((raft, standing))
+    Ok((raft, start_state))
 }
 
 /// Enables elections. In a single-node cluster, also waits until this node is the leader and has applied its existing
@@ -305,21 +305,21 @@ pub(crate) async fn enable_elections(
     settings: &Settings,
     raft: &Raft<TypeConfig, Applier>,
     fault: &Fault,
-    standing: StartState,
+    start_state: StartState,
 ) -> Result<(), StartError> {
     let stopped = |error: String| StartError::Consensus(fault.reason().unwrap_or(error));
-    if standing != StartState::Alone {
+    if start_state != StartState::Alone {
         raft.runtime_config().elect(true);
         return Ok(());
     }
-    let within = Duration::from_millis(settings.start_ms_max);
-    let leads = raft.wait(Some(within)).state(ServerState::Leader, "a group of one leads itself").await;
+    let timeout = Duration::from_millis(settings.start_ms_max);
+    let leads = raft.wait(Some(timeout)).state(ServerState::Leader, "a group of one leads itself").await;
     raft.runtime_config().elect(true);
     leads.map_err(|error| match fault.reason() {
         None => StartError::NoLeader(settings.start_ms_max),
         Some(_) => stopped(error.to_string()),
     })?;
-    let recovered = raft.wait_for_recovery(Some(within)).await;
+    let recovered = raft.wait_for_recovery(Some(timeout)).await;
     recovered.map(|_| ()).map_err(|error| stopped(error.to_string()))
 }
 
@@ -340,18 +340,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Bootstraps a cluster once all initial members are reachable and have adopted the cluster ID.
 pub(crate) async fn bootstrap(
     raft: Raft<TypeConfig, Applier>,
-    dial: Dialer,
+    dialer: Dialer,
     members: Vec<(NodeId, String)>,
     fault: Fault,
     closing: Arc<std::sync::atomic::AtomicBool>,
 ) {
-    let Some(cluster) = dial.pass.cluster().get() else { return };
-    dial.pass.set_bootstrapping(true);
+    let Some(cluster) = dialer.pass.cluster().get() else { return };
+    dialer.pass.set_bootstrapping(true);
     let mut logged = String::new();
     while fault.reason().is_none() && !closing.load(std::sync::atomic::Ordering::Acquire) {
-        match network::adopt_all(&dial, &members, cluster).await {
+        match network::adopt_all(&dialer, &members, cluster).await {
             Ok(nodes) => {
-                dial.pass.set_bootstrapping(false);
+                dialer.pass.set_bootstrapping(false);
                 if let Err(error) = raft.initialize(nodes).await {
                     tracing::error!(%error, "failed to initialize the cluster");
                 }

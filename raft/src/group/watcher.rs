@@ -48,7 +48,7 @@ async fn track_leadership(
     // The server metrics change with votes and leaders, whereas `metrics()` changes several times per entry.
     let mut server = raft.server_metrics();
     let mut faults = fault.watch();
-    let mut broke_off = false;
+    let mut has_stopped = false;
     loop {
         let leadership = {
             let now = server.borrow_watched();
@@ -59,9 +59,9 @@ async fn track_leadership(
             Leadership { term: voted.term, leader, is_leader: now.state == ServerState::Leader && leader == Some(node) }
         };
         let running = raft.metrics().borrow_watched().running_state.clone();
-        let ended = running.err().map(|error| error.to_string()).or_else(|| fault.reason());
+        let stop_reason = running.err().map(|error| error.to_string()).or_else(|| fault.reason());
         // If Raft panics, it stops without reporting an error. The node must not keep running without Raft.
-        if let Some(reason) = ended.or_else(|| broke_off.then(|| "Raft stopped unexpectedly".to_owned())) {
+        if let Some(reason) = stop_reason.or_else(|| has_stopped.then(|| "Raft stopped unexpectedly".to_owned())) {
             sender.send_replace(Leadership { term: leadership.term, ..Leadership::default() });
             if !closing.load(Ordering::Acquire) {
                 fault.raise(reason);
@@ -72,7 +72,7 @@ async fn track_leadership(
         }
         sender.send_if_modified(|current| std::mem::replace(current, leadership) != leadership);
         tokio::select! {
-            changed = server.changed() => broke_off = changed.is_err(),
+            changed = server.changed() => has_stopped = changed.is_err(),
             _ = faults.changed() => {}
         }
     }

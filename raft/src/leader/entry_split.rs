@@ -29,13 +29,13 @@ pub(crate) fn split(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
     let mut rest: VecDeque<(usize, Op)> = ops.into_iter().enumerate().collect();
     let mut parts: Vec<Part> = Vec::new();
     let mut bytes = 0;
-    while let Some((which, op)) = rest.pop_front() {
+    while let Some((index, op)) = rest.pop_front() {
         let length = proto::encoded_len(&op);
         let op = match op {
             Op::Contact { who, report } if length > bytes_max => match report.clone().split() {
                 Some((first, second)) => {
-                    rest.push_front((which, Op::Contact { who, report: second }));
-                    rest.push_front((which, Op::Contact { who, report: first }));
+                    rest.push_front((index, Op::Contact { who, report: second }));
+                    rest.push_front((index, Op::Contact { who, report: first }));
                     continue;
                 }
                 None => Op::Contact { who, report },
@@ -43,11 +43,11 @@ pub(crate) fn split(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
             op => op,
         };
         match parts.last_mut() {
-            Some(part) if bytes + length <= bytes_max => part.push(which, op),
+            Some(part) if bytes + length <= bytes_max => part.push(index, op),
             _ => {
                 bytes = 0;
                 let mut part = Part::default();
-                part.push(which, op);
+                part.push(index, op);
                 parts.push(part);
             }
         }
@@ -57,9 +57,9 @@ pub(crate) fn split(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
 }
 
 impl Part {
-    fn push(&mut self, which: usize, op: Op) {
+    fn push(&mut self, index: usize, op: Op) {
         self.ops.push(op);
-        self.of.push(which);
+        self.of.push(index);
     }
 }
 
@@ -80,27 +80,27 @@ impl PartOutcomes {
 
     /// Builds the next entry, omitting requests for pools that have run out of capacity. Also returns the original
     /// index of each operation.
-    pub(crate) fn next(&mut self, part: Part, like: &Entry) -> (Entry, Vec<usize>) {
+    pub(crate) fn next(&mut self, part: Part, template: &Entry) -> (Entry, Vec<usize>) {
         let mut ops = Vec::with_capacity(part.ops.len());
-        let mut of = Vec::with_capacity(part.ops.len());
-        for (which, op) in part.of.into_iter().zip(part.ops) {
+        let mut original_indexes = Vec::with_capacity(part.ops.len());
+        for (index, op) in part.of.into_iter().zip(part.ops) {
             if matches!(&op, Op::Reserve { pool, .. } | Op::Place { pool, .. } if self.short.contains(pool)) {
-                self.outcomes[which] = Outcome::Short;
+                self.outcomes[index] = Outcome::Short;
                 continue;
             }
             ops.push(op);
-            of.push(which);
+            original_indexes.push(index);
         }
-        (Entry { proposer_term: like.proposer_term, stamp: like.stamp, ops }, of)
+        (Entry { proposer_term: template.proposer_term, stamp: template.stamp, ops }, original_indexes)
     }
 
     /// Records the outcomes of an applied entry.
-    pub(crate) fn record(&mut self, entry: &Entry, of: &[usize], applied: ApplyResult) {
-        for ((op, &which), outcome) in entry.ops.iter().zip(of).zip(applied.outcomes) {
+    pub(crate) fn record(&mut self, entry: &Entry, original_indexes: &[usize], applied: ApplyResult) {
+        for ((op, &index), outcome) in entry.ops.iter().zip(original_indexes).zip(applied.outcomes) {
             if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {
                 self.short.insert(*pool);
             }
-            self.outcomes[which] = outcome;
+            self.outcomes[index] = outcome;
         }
     }
 

@@ -27,8 +27,8 @@ const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 /// The limit on entries in flight. Messages are batched while it is reached, e.g. when a disk stalls.
 const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
-/// The number of log entries between calls to `settle` on the copy. The copy tracks changed rows for its digest until
-/// it is settled.
+/// The number of log entries between calls to `cache_digest` on the copy. The copy tracks changed rows for its digest
+/// until that call.
 const ENTRIES_PER_SETTLE: u64 = 64;
 
 /// An entry whose proposal has completed.
@@ -56,7 +56,7 @@ struct SpeculativeState {
 impl Pipeline {
     /// Returns the ledger after all entries in flight; `None` while the pipeline is not in use.
     pub(super) fn state(&self) -> Option<&State> {
-        self.ahead.as_ref().map(|ahead| &ahead.state)
+        self.ahead.as_ref().map(|speculative| &speculative.state)
     }
 
     /// Returns whether entries are in flight whose predictions failed. They must complete before anything is planned.
@@ -83,8 +83,8 @@ impl Pipeline {
 
     /// Returns when the next entry can be proposed; `None` if another entry must complete first.
     pub(super) fn opens_at(&self) -> Option<Instant> {
-        let has_room = self.in_flight.len() < IN_FLIGHT_MAX && !self.is_broken();
-        has_room.then(|| self.next_at.filter(|_| !self.in_flight.is_empty()).unwrap_or_else(Instant::now))
+        let has_capacity = self.in_flight.len() < IN_FLIGHT_MAX && !self.is_broken();
+        has_capacity.then(|| self.next_at.filter(|_| !self.in_flight.is_empty()).unwrap_or_else(Instant::now))
     }
 
     /// Proposes an entry, encoded as `payload`. `finish` turns its predicted outcomes into the replies to hold back.
@@ -92,22 +92,23 @@ impl Pipeline {
         &mut self,
         group: &Group<Replica>,
         (entry, payload): (&Entry, Vec<u8>),
-        asked: Vec<PendingOps>,
+        pending_ops: Vec<PendingOps>,
         finish: impl FnOnce(&State, &ApplyResult) -> Vec<Reply>,
     ) {
-        let ahead = self.ahead.as_mut().expect("entries are proposed only while the pipeline is in use");
-        ahead.last_index += 1;
-        let predicted = ahead.state.apply(LogPos { term: entry.proposer_term, index: ahead.last_index }, entry);
-        if ahead.last_index.is_multiple_of(ENTRIES_PER_SETTLE) {
-            ahead.state.cache_digest();
+        let speculative = self.ahead.as_mut().expect("entries are proposed only while the pipeline is in use");
+        speculative.last_index += 1;
+        let predicted =
+            speculative.state.apply(LogPos { term: entry.proposer_term, index: speculative.last_index }, entry);
+        if speculative.last_index.is_multiple_of(ENTRIES_PER_SETTLE) {
+            speculative.state.cache_digest();
         }
-        let replies = finish(&ahead.state, &predicted);
+        let replies = finish(&speculative.state, &predicted);
         let spacing = group.commit_round_trip().map_or(Duration::ZERO, |time| time / ENTRIES_PER_ROUND_TRIP);
         self.next_at = Some(Instant::now() + spacing);
         let group = group.clone();
         let proposal = async move {
             let result = group.propose(payload).await.map(|(_, _, applied)| applied);
-            CompletedEntry { result, asked, replies, predicted }
+            CompletedEntry { result, asked: pending_ops, replies, predicted }
         };
         self.in_flight.push_back(proposal.boxed());
     }

@@ -1,7 +1,7 @@
 //! Accepts and serves connections from other nodes, with a TLS handshake if TLS is enabled.
 //!
 //! A client that is not a node cannot read or change anything. Each rejection reason is logged once per address
-//! (`pass`), so that unwanted traffic is visible but does not flood the log.
+//! (`peer_credentials`), so that unwanted traffic is visible but does not flood the log.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -44,13 +44,13 @@ const MISSING_BODY_MESSAGE: &str = "Missing request message.";
 pub(super) struct CallerCertificates(pub(super) Option<Arc<[CertificateDer<'static>]>>);
 
 /// Accepts and serves connections indefinitely. Dropping the future closes the connections.
-pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Routes, pass: PeerCredentials) {
+pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Routes, credentials: PeerCredentials) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             next = listener.accept() => match next {
                 Ok((stream, from)) => {
-                    let caller = Caller { from: from.ip().to_canonical(), routes: routes.clone(), pass: pass.clone() };
+                    let caller = Caller { from: from.ip().to_canonical(), routes: routes.clone(), pass: credentials.clone() };
                     connections.spawn(caller.handle_connection(stream, tls.clone()));
                 }
                 Err(error) => {
@@ -79,13 +79,13 @@ impl Caller {
         let Some(tls) = tls else { return self.serve_http2(stream, CallerCertificates(None)).await };
         match tokio::time::timeout(FIRST_REQUEST_TIMEOUT, tls.acceptor().accept(stream)).await {
             Ok(Ok(stream)) => {
-                let shown = stream.get_ref().1.peer_certificates().map(Arc::from);
-                self.serve_http2(stream, CallerCertificates(shown)).await;
+                let certificates = stream.get_ref().1.peer_certificates().map(Arc::from);
+                self.serve_http2(stream, CallerCertificates(certificates)).await;
             }
             Ok(Err(error)) => {
                 // If there is no TLS rejection reason, the client simply disconnected, as port checks do.
-                if let Some(why) = tls::rejection_reason(&error) {
-                    self.reject(&why);
+                if let Some(reason) = tls::rejection_reason(&error) {
+                    self.reject(&reason);
                 }
             }
             Err(_) => self.reject(&"the peer did not present a certificate"),
@@ -96,21 +96,21 @@ impl Caller {
     async fn serve_http2(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        shown: CallerCertificates,
+        certificates: CallerCertificates,
     ) {
         let has_called = Arc::new(AtomicBool::new(false));
         let caller = self.clone();
         let called = has_called.clone();
         let service = service_fn(move |request| {
             called.store(true, Ordering::Relaxed);
-            caller.clone().call(request, shown.clone())
+            caller.clone().call(request, certificates.clone())
         });
         let mut http = http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE);
         let serving = http.serve_connection(TokioIo::new(stream), service);
         tokio::pin!(serving);
-        let ended = tokio::select! {
-            ended = &mut serving => ended,
+        let result = tokio::select! {
+            result = &mut serving => result,
             () = tokio::time::sleep(FIRST_REQUEST_TIMEOUT) => {
                 if !has_called.load(Ordering::Relaxed) {
                     return self.reject(&"the client is not using the peer protocol");
@@ -118,7 +118,7 @@ impl Caller {
                 serving.await
             }
         };
-        if let Err(error) = ended
+        if let Err(error) = result
             && is_protocol_error(&error)
         {
             self.reject(&root_cause(&error));
@@ -129,9 +129,9 @@ impl Caller {
     async fn call(
         self,
         mut request: http::Request<Incoming>,
-        shown: CallerCertificates,
+        certificates: CallerCertificates,
     ) -> Result<http::Response<tonic::body::Body>, Infallible> {
-        request.extensions_mut().insert(shown);
+        request.extensions_mut().insert(certificates);
         let response = self.routes.clone().call(request).await?;
         if let Some(status) = tonic::Status::from_header_map(response.headers())
             && is_invalid_request(status.code())
@@ -142,8 +142,8 @@ impl Caller {
         Ok(response)
     }
 
-    fn reject(&self, why: &dyn std::fmt::Display) {
-        self.pass.log_rejection(&format!("{}: {why}", self.from));
+    fn reject(&self, reason: &dyn std::fmt::Display) {
+        self.pass.log_rejection(&format!("{}: {reason}", self.from));
     }
 }
 
@@ -154,8 +154,8 @@ pub(super) fn is_invalid_request(code: Code) -> bool {
 
 /// Returns whether a connection ended because of invalid data, as opposed to a disconnect such as a node shutdown.
 fn is_protocol_error(error: &hyper::Error) -> bool {
-    let broke = |cause: &Cause| cause.is::<std::io::Error>();
-    !error.is_timeout() && !error.is_canceled() && !error.is_closed() && !causes(error).any(broke)
+    let is_io_error = |cause: &Cause| cause.is::<std::io::Error>();
+    !error.is_timeout() && !error.is_canceled() && !error.is_closed() && !causes(error).any(is_io_error)
 }
 
 /// Returns the message of an error's root cause, which is the part that an operator can act on.

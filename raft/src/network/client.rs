@@ -40,8 +40,8 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(dial: Dialer) -> Self {
-        Self { dial }
+    pub(crate) fn new(dialer: Dialer) -> Self {
+        Self { dial: dialer }
     }
 
     fn client(&self, target: NodeId, node: &Node, is_for_heartbeats: bool) -> Client {
@@ -95,12 +95,13 @@ impl Client {
 
     async fn with_timeout<T>(
         &self,
-        within: Duration,
+        timeout: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
-        let answer = tokio::time::timeout(within, call).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded(format!("node {} did not respond", self.target)))?;
-        answer.map(tonic::Response::into_inner).inspect_err(|refusal| self.dial.pass.handle_rejection(refusal))
+        let response = tokio::time::timeout(timeout, call).await;
+        let response =
+            response.map_err(|_| Status::deadline_exceeded(format!("node {} did not respond", self.target)))?;
+        response.map(tonic::Response::into_inner).inspect_err(|rejection| self.dial.pass.handle_rejection(rejection))
     }
 
     async fn stream<S>(
@@ -113,9 +114,9 @@ impl Client {
     {
         let mut raft = self.raft(Some(Lane::Log))?;
         let entries = coalesce_commit_updates(input).map(|request| wire::encode_append(&request));
-        let answers = self.with_timeout(self.timeout(option), raft.append(self.sign(entries))).await?;
-        let answers = answers.map(|answer| answer.and_then(wire::decode_append_response).map_err(unreachable));
-        Ok(Box::pin(answers))
+        let responses = self.with_timeout(self.timeout(option), raft.append(self.sign(entries))).await?;
+        let responses = responses.map(|response| response.and_then(wire::decode_append_response).map_err(unreachable));
+        Ok(Box::pin(responses))
     }
 }
 
@@ -151,7 +152,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
         Box::pin(async move {
             match self.stream(input, &option).await {
-                Ok(answers) => Ok(answers as BoxStream<'s, _>),
+                Ok(responses) => Ok(responses as BoxStream<'s, _>),
                 Err(status) => {
                     // openraft backs off only in response to a request for entries, which an unreachable member never
                     // makes. Pause here instead.
@@ -199,11 +200,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let parts = std::iter::once(Part::Head(head)).chain(parts.into_iter().map(Part::Body));
         let parts = stream::iter(parts.map(|part| peer::SnapshotChunk { part: Some(part) }));
         let sent = self.with_timeout(SNAPSHOT_TIMEOUT, raft.snapshot(self.sign(parts)));
-        let answer = tokio::select! {
-            answer = sent => answer,
+        let response = tokio::select! {
+            response = sent => response,
             closed = cancel => return Err(closed.into()),
         };
-        let vote = answer.and_then(|answer| wire::decode_vote(answer.vote));
+        let vote = response.and_then(|response| wire::decode_vote(response.vote));
         vote.map(SnapshotResponse::new).map_err(|status| StreamingError::Unreachable(to_unreachable(&status)))
     }
 

@@ -85,9 +85,9 @@ impl Connector {
                 Ok(Box::new(stream))
             }
             Err(error) => match tls::rejection_reason(&error) {
-                Some(why) => {
-                    self.record_rejection(to, Some(&why));
-                    Err(why.into())
+                Some(reason) => {
+                    self.record_rejection(to, Some(&reason));
+                    Err(reason.into())
                 }
                 None => Err(error.into()),
             },
@@ -100,14 +100,14 @@ impl Connector {
     }
 
     /// Records a rejection, and logs it when it starts or its reason changes.
-    pub(super) fn record_rejection(&self, node: NodeId, why: Option<&str>) {
-        let mut refusals = self.refusals.lock();
-        let before = match why {
-            Some(why) => refusals.insert(node, why.to_owned()),
-            None => refusals.remove(&node),
+    pub(super) fn record_rejection(&self, node: NodeId, reason: Option<&str>) {
+        let mut rejections = self.refusals.lock();
+        let before = match reason {
+            Some(reason) => rejections.insert(node, reason.to_owned()),
+            None => rejections.remove(&node),
         };
-        if let Some(why) = why.filter(|why| before.as_deref() != Some(why)) {
-            tracing::warn!("failed to connect to node {node}: {why}");
+        if let Some(reason) = reason.filter(|reason| before.as_deref() != Some(reason)) {
+            tracing::warn!("failed to connect to node {node}: {reason}");
         }
     }
 }

@@ -57,12 +57,16 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    pub(crate) fn new(pass: PeerCredentials, tls: Option<Tls>, detours: BTreeMap<NodeId, String>) -> Self {
+    pub(crate) fn new(
+        credentials: PeerCredentials,
+        tls: Option<Tls>,
+        address_overrides: BTreeMap<NodeId, String>,
+    ) -> Self {
         Self {
-            pass,
+            pass: credentials,
             pre_votes: PreVotes::default(),
             connector: Connector::new(tls),
-            detours: Arc::new(detours),
+            detours: Arc::new(address_overrides),
             addresses: Arc::default(),
             channels: Arc::default(),
         }
@@ -80,7 +84,7 @@ impl Dialer {
     }
 
     /// Returns the persistent channel to a member. The channel reconnects when its connection breaks, and
-    /// `group::distance` keeps it connected.
+    /// `group::round_trip` keeps it connected.
     pub(crate) fn persistent(&self, to: NodeId, addr: &str, lane: Lane) -> Result<Channel, Status> {
         let mut channels = self.channels.lock();
         let key = (to, addr.to_owned(), lane);
@@ -121,7 +125,7 @@ impl Dialer {
     /// Returns the earlier of the expiration times of this node's certificate and its CA certificate, in seconds since
     /// the Unix epoch.
     pub(crate) fn certificate_expiry(&self) -> Option<u64> {
-        self.tls()?.expiries().iter().map(|ending| ending.ends).min()
+        self.tls()?.expiries().iter().map(|expiry| expiry.ends).min()
     }
 
     /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
@@ -132,15 +136,15 @@ impl Dialer {
 
     /// Returns a member's successful response, if any. Records a rejection, e.g. for a different protocol version, and
     /// clears it after a success.
-    pub(crate) fn handle_response<T>(&self, node: NodeId, answer: Result<T, Status>) -> Option<T> {
-        match answer {
-            Ok(answer) => {
+    pub(crate) fn handle_response<T>(&self, node: NodeId, response: Result<T, Status>) -> Option<T> {
+        match response {
+            Ok(response) => {
                 self.connector.record_rejection(node, None);
-                Some(answer)
+                Some(response)
             }
-            Err(refusal) => {
-                if refusal.code() == Code::FailedPrecondition {
-                    self.connector.record_rejection(node, Some(refusal.message()));
+            Err(rejection) => {
+                if rejection.code() == Code::FailedPrecondition {
+                    self.connector.record_rejection(node, Some(rejection.message()));
                 }
                 None
             }

@@ -73,13 +73,13 @@ impl LeaderConnection {
     /// Starts a task that maintains a connection to the leader whenever another node is the leader.
     pub(crate) fn start(
         jobs: &jobs::Jobs,
-        dial: Dialer,
+        dialer: Dialer,
         find: FindMember,
         leadership: watch::Receiver<Leadership>,
         on_reply: Arc<OnReply>,
     ) -> Self {
         let connection = Self::default();
-        jobs.critical("leader-connection", connection.clone().maintain(dial, find, leadership, on_reply));
+        jobs.critical("leader-connection", connection.clone().maintain(dialer, find, leadership, on_reply));
         connection
     }
 
@@ -98,7 +98,7 @@ impl LeaderConnection {
 
     async fn maintain(
         self,
-        dial: Dialer,
+        dialer: Dialer,
         find: FindMember,
         mut leadership: watch::Receiver<Leadership>,
         on_reply: Arc<OnReply>,
@@ -108,19 +108,19 @@ impl LeaderConnection {
             if is_leader {
                 self.renewed.send_replace(());
             }
-            let leader = leader.filter(|&leader| leader != dial.pass.node());
-            let talked = async {
+            let leader = leader.filter(|&leader| leader != dialer.pass.node());
+            let streaming = async {
                 match leader {
-                    Some(leader) => self.run_stream(&dial, leader, &find, &on_reply).await,
+                    Some(leader) => self.run_stream(&dialer, leader, &find, &on_reply).await,
                     None => std::future::pending().await,
                 }
             };
-            let broke = tokio::select! {
-                Err(status) = talked => Some(status),
+            let failure = tokio::select! {
+                Err(status) = streaming => Some(status),
                 changed = leadership.changed() => if changed.is_err() { return } else { None },
             };
             *self.outgoing.lock() = None;
-            if let Some(status) = broke {
+            if let Some(status) = failure {
                 tracing::debug!(%status, leader, "lost the connection to the leader");
                 tokio::time::sleep(RECONNECT_DELAY).await;
             }
@@ -130,7 +130,7 @@ impl LeaderConnection {
     /// Streams contacts to the leader and receives its replies until the connection breaks.
     async fn run_stream(
         &self,
-        dial: &Dialer,
+        dialer: &Dialer,
         leader: NodeId,
         find: &FindMember,
         on_reply: &OnReply,
@@ -138,10 +138,11 @@ impl LeaderConnection {
         let address = find(leader).ok_or_else(|| Status::unavailable("the leader's address is not known yet"))?;
         let (sender, outgoing) = mpsc::channel(WAITING_MAX);
         *self.outgoing.lock() = Some(sender);
-        let client = LedgerClient::new(dial.persistent(leader, &address, Lane::Ledger)?);
+        let client = LedgerClient::new(dialer.persistent(leader, &address, Lane::Ledger)?);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let request = dial.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
-        let opened = tokio::time::timeout(dial.round_trips().timeout(leader, OPEN_TIMEOUT), client.talk(request)).await;
+        let request = dialer.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
+        let opened =
+            tokio::time::timeout(dialer.round_trips().timeout(leader, OPEN_TIMEOUT), client.talk(request)).await;
         let mut replies = opened.map_err(|_| Status::deadline_exceeded("the leader did not respond"))??.into_inner();
         self.renewed.send_replace(());
         while let Some(reply) = replies.message().await? {
@@ -153,32 +154,32 @@ impl LeaderConnection {
 
 /// Forwards operations to the leader to be proposed, and returns their log index and outcomes.
 pub(crate) async fn propose(
-    dial: &Dialer,
+    dialer: &Dialer,
     leader: NodeId,
     address: &str,
     ops: Vec<Op>,
 ) -> Result<(u64, Vec<Outcome>), ProposeError> {
-    let nobody = |_| ProposeError::NotLeader { leader: None };
-    let mut client = LedgerClient::new(dial.persistent(leader, address, Lane::Ledger).map_err(nobody)?);
+    let no_leader = |_| ProposeError::NotLeader { leader: None };
+    let mut client = LedgerClient::new(dialer.persistent(leader, address, Lane::Ledger).map_err(no_leader)?);
     let entry = ledger::entry::Entry { proposer_term: 0, stamp: ledger::time::Stamp(0), ops };
     let proposal = peer::Proposal { entry: proto::encode(&entry) };
-    let request = dial.pass.sign(Request::new(proposal), leader, None);
-    let answer = tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await;
-    let answer = match answer.map_err(|_| ProposeError::Indeterminate)? {
-        Ok(answer) => answer.into_inner(),
+    let request = dialer.pass.sign(Request::new(proposal), leader, None);
+    let response = tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await;
+    let response = match response.map_err(|_| ProposeError::Indeterminate)? {
+        Ok(response) => response.into_inner(),
         Err(status) if status.code() == tonic::Code::FailedPrecondition || was_not_sent(&status) => {
             return Err(ProposeError::NotLeader { leader: None });
         }
         Err(_) => return Err(ProposeError::Indeterminate),
     };
-    let outcomes = answer.outcomes.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
-    Ok((answer.index, outcomes.map_err(|_| ProposeError::Indeterminate)?))
+    let outcomes = response.outcomes.into_iter().map(TryInto::try_into).collect::<Result<_, _>>();
+    Ok((response.index, outcomes.map_err(|_| ProposeError::Indeterminate)?))
 }
 
 /// Requests the read index from the leader. A ledger copy must have applied this index to serve a linearizable read.
-pub(crate) async fn read_index(dial: &Dialer, leader: NodeId, address: &str) -> Result<u64, Status> {
-    let mut client = LedgerClient::new(dial.persistent(leader, address, Lane::Ledger)?);
-    let request = dial.pass.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
+pub(crate) async fn read_index(dialer: &Dialer, leader: NodeId, address: &str) -> Result<u64, Status> {
+    let mut client = LedgerClient::new(dialer.persistent(leader, address, Lane::Ledger)?);
+    let request = dialer.pass.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
     Ok(client.read_index(request).await?.into_inner().index)
 }
 
@@ -194,10 +195,10 @@ impl peer::ledger_server::Ledger for PeerService {
         let leader_inbox = leader_inbox.ok_or_else(|| Status::unavailable("this node is not the leader"))?.clone();
         let replies = leader_inbox.routes().open(from);
         let mut contacts = request.into_inner();
-        let pass = self.pass.clone();
+        let credentials = self.pass.clone();
         tokio::spawn(async move {
             while let Ok(Some(contact)) = contacts.message().await {
-                let why = match NodeMessage::try_from(contact) {
+                let reason = match NodeMessage::try_from(contact) {
                     Ok(contact) if contact.who.node.0 == from => {
                         leader_inbox.contact(contact);
                         continue;
@@ -205,7 +206,7 @@ impl peer::ledger_server::Ledger for PeerService {
                     Ok(contact) => format!("node {from} sent a message on behalf of node {}", contact.who.node.0),
                     Err(error) => format!("node {from}: {error}"),
                 };
-                return pass.log_rejection(&why);
+                return credentials.log_rejection(&reason);
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(replies).map(Ok))))
@@ -242,9 +243,9 @@ impl peer::ledger_server::Ledger for PeerService {
 
     async fn fetch(&self, request: Request<peer::FetchRequest>) -> Result<Response<peer::FetchResponse>, Status> {
         self.pass.check(&request)?;
-        let shelf = self.shelf.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
+        let source = self.shelf.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
         let name = request.into_inner().name.try_into();
         let name = name.map_err(|_| Status::invalid_argument("the name must be 16 bytes long"))?;
-        Ok(Response::new(peer::FetchResponse { kept: shelf.fetch(name).await }))
+        Ok(Response::new(peer::FetchResponse { kept: source.fetch(name).await }))
     }
 }

@@ -24,43 +24,43 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Requests that a node adopt the cluster ID. Returns the node's store UUID and the feature level of its build.
 pub(crate) async fn adopt(
-    dial: &Dialer,
+    dialer: &Dialer,
     node: NodeId,
     addr: &str,
     cluster: [u8; 16],
 ) -> Result<([u8; 16], u32), Status> {
-    let mut client = MembersClient::new(dial.connect(node, addr).await?);
+    let mut client = MembersClient::new(dialer.connect(node, addr).await?);
     let request = peer::AdoptRequest { cluster_id: cluster.to_vec(), node_id: node };
-    let request = dial.pass.add_replaced_header(dial.pass.sign(Request::new(request), node, None));
-    let answer = client.adopt(request).await?.into_inner();
+    let request = dialer.pass.add_replaced_header(dialer.pass.sign(Request::new(request), node, None));
+    let response = client.adopt(request).await?.into_inner();
     let store_uuid =
-        answer.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
-    Ok((store_uuid, answer.level.max(1)))
+        response.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
+    Ok((store_uuid, response.level.max(1)))
 }
 
 /// Sends a small request on a persistent channel. It is a status request because every release serves that.
-pub(crate) async fn ping(dial: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
-    let mut client = MembersClient::new(dial.persistent(node, addr, lane)?);
-    let request = dial.pass.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
+pub(crate) async fn ping(dialer: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
+    let mut client = MembersClient::new(dialer.persistent(node, addr, lane)?);
+    let request = dialer.pass.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
     client.status(request).await.map(drop)
 }
 
 /// Requests a member's status on a new connection, so that a certificate that is no longer accepted is noticed.
 pub(crate) async fn status(
-    dial: &Dialer,
+    dialer: &Dialer,
     node: NodeId,
     addr: &str,
     thorough: bool,
 ) -> Result<peer::StatusResponse, Status> {
-    let mut client = MembersClient::new(dial.connect(node, addr).await?);
-    let request = dial.pass.sign(Request::new(peer::StatusRequest { thorough }), node, None);
+    let mut client = MembersClient::new(dialer.connect(node, addr).await?);
+    let request = dialer.pass.sign(Request::new(peer::StatusRequest { thorough }), node, None);
     Ok(client.status(request).await?.into_inner())
 }
 
 impl PeerService {
     /// Returns this node's status. If `thorough` is true, the entire state is verified first.
     pub(crate) fn local_status(&self, thorough: bool) -> peer::StatusResponse {
-        let ((digest_at, digest), marks, form, damaged) = self.applier.with_machine(|machine| {
+        let ((digest_at, digest), digests, digest_format, damaged) = self.applier.with_machine(|machine| {
             (machine.digest(), machine.recent_digests(), machine.digest_format(), thorough && !machine.is_intact())
         });
         let mark = |(index, digest): (u64, u128)| peer::Mark { index, digest: digest.to_le_bytes().to_vec() };
@@ -75,8 +75,8 @@ impl PeerService {
             digest_at,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: self.applier.with_machine(Machine::levels).0,
-            marks: marks.into_iter().map(mark).collect(),
-            form,
+            marks: digests.into_iter().map(mark).collect(),
+            form: digest_format,
             damaged,
             wall_us: base::clock::wall_us(),
             certificate_ends: self.dial.certificate_expiry().unwrap_or(0),
@@ -99,15 +99,15 @@ pub(crate) enum ChangeResult {
 }
 
 /// Sends a membership change request to the leader.
-pub(crate) async fn change(dial: &Dialer, leader: NodeId, addr: &str, change: Change) -> ChangeResult {
-    let channel = match dial.connect(leader, addr).await {
+pub(crate) async fn change(dialer: &Dialer, leader: NodeId, addr: &str, change: Change) -> ChangeResult {
+    let channel = match dialer.connect(leader, addr).await {
         Ok(channel) => channel,
         Err(_) => return ChangeResult::NotLeader(None),
     };
     let request = peer::ChangeRequest { change: Some(change) };
-    let request = dial.pass.sign(Request::new(request), leader, None);
+    let request = dialer.pass.sign(Request::new(request), leader, None);
     match tokio::time::timeout(CHANGE_TIMEOUT, MembersClient::new(channel).change(request)).await {
-        Ok(Ok(answer)) => ChangeResult::Done(answer.into_inner().index),
+        Ok(Ok(response)) => ChangeResult::Done(response.into_inner().index),
         Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => ChangeResult::NotLeader(None),
         Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
             ChangeResult::Refused(status.message().to_owned())
@@ -137,9 +137,9 @@ impl PeerService {
             Change::Learn(_) | Change::TransferTo(_) | Change::Demote(_) | Change::Remove(_) => None,
         };
         if let Some(voters) = voters
-            && let Some(why) = self.check_quorum(voters).await
+            && let Some(reason) = self.check_quorum(voters).await
         {
-            return ChangeResult::Refused(why);
+            return ChangeResult::Refused(reason);
         }
         let written = match change {
             Change::Learn(member) => return self.add_learner(member).await,
@@ -284,12 +284,12 @@ impl peer::members_server::Members for PeerService {
         match self.pass.cluster().get() {
             Some(ours) if ours != cluster => {
                 let ours = hex::encode(ours);
-                let here = self.pass.node();
-                let why = format!(
-                    "node {here} already belongs to cluster {ours}; node {from} lost its data, so remove it and add \
+                let own_id = self.pass.node();
+                let reason = format!(
+                    "node {own_id} already belongs to cluster {ours}; node {from} lost its data, so remove it and add \
                      it again with a new ID"
                 );
-                return Err(self.pass.reject(&why));
+                return Err(self.pass.reject(&reason));
             }
             Some(_) => {}
             None => {
@@ -318,8 +318,8 @@ impl peer::members_server::Members for PeerService {
         match self.apply_change(change).await {
             ChangeResult::Done(index) => Ok(Response::new(peer::ChangeResponse { index })),
             ChangeResult::NotLeader(_) => Err(Status::failed_precondition("this node is not the leader")),
-            ChangeResult::Refused(why) => Err(Status::invalid_argument(why)),
-            ChangeResult::Unknown(why) => Err(Status::unknown(why)),
+            ChangeResult::Refused(reason) => Err(Status::invalid_argument(reason)),
+            ChangeResult::Unknown(reason) => Err(Status::unknown(reason)),
         }
     }
 
@@ -339,23 +339,23 @@ impl peer::members_server::Members for PeerService {
 /// An unreachable member does not stop the remaining requests, because another member might know of a cluster that this
 /// node used to belong to.
 pub(crate) async fn adopt_all(
-    dial: &Dialer,
+    dialer: &Dialer,
     members: &[(NodeId, String)],
     cluster: [u8; 16],
 ) -> Result<BTreeMap<NodeId, Node>, Status> {
     let mut nodes = BTreeMap::new();
     let mut absent = None;
     for (id, addr) in members {
-        let adopted = match *id == dial.pass.node() {
-            true => Ok(dial.pass.store()),
-            false => adopt(dial, *id, addr, cluster).await.map(|(store_uuid, _)| store_uuid),
+        let adopted = match *id == dialer.pass.node() {
+            true => Ok(dialer.pass.store()),
+            false => adopt(dialer, *id, addr, cluster).await.map(|(store_uuid, _)| store_uuid),
         };
         match adopted {
             Ok(store_uuid) => drop(nodes.insert(*id, Node { addr: addr.clone(), store_uuid })),
             Err(status) if status.code() == tonic::Code::FailedPrecondition => return Err(status),
             Err(status) => {
-                let named = || Status::new(status.code(), format!("node {id} at {addr}: {}", status.message()));
-                absent = absent.or_else(|| Some(named()));
+                let with_context = || Status::new(status.code(), format!("node {id} at {addr}: {}", status.message()));
+                absent = absent.or_else(|| Some(with_context()));
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Communication between members: the gRPC clients that openraft uses, and the server that passes requests to openraft.
 //!
-//! Each node keeps one connection per purpose open to every member (`dial::Lane`), so that a vote never waits for a
+//! Each node keeps one connection per purpose open to every member (`dialer::Lane`), so that a vote never waits for a
 //! handshake or behind log entries. Every request identifies its sender, the sender's cluster and store, and its
-//! recipient (`pass`).
+//! recipient (`peer_credentials`).
 
 mod accept;
 mod cert_validity;

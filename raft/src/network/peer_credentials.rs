@@ -54,12 +54,12 @@ pub(crate) struct PeerCredentials {
 impl PeerCredentials {
     pub(crate) fn new(node: NodeId, store: [u8; 16], cluster: ClusterId, fault: Fault, tls: bool) -> Self {
         let logged = Arc::default();
-        let founds = Arc::default();
+        let is_bootstrapping = Arc::default();
         let replaced = ReplacedClusters::default();
         // Without a random ID, a process that runs on a copy of the data cannot be detected. That only weakens a safety
         // check, so the error is ignored.
         let process = crate::group::start::random().unwrap_or_default();
-        Self { node, store, process, cluster, fault, tls, logged, founds, replaced }
+        Self { node, store, process, cluster, fault, tls, logged, founds: is_bootstrapping, replaced }
     }
 
     /// Sets the list of clusters that this node's cluster has replaced.
@@ -86,9 +86,9 @@ impl PeerCredentials {
     }
 
     /// Makes this node leave the cluster if a rejection indicates that its cluster has been replaced.
-    pub(crate) fn handle_rejection(&self, refusal: &Status) {
-        if refusal.metadata().contains_key(SUPERSEDED_HEADER) {
-            self.fault.raise(refusal.message());
+    pub(crate) fn handle_rejection(&self, rejection: &Status) {
+        if rejection.metadata().contains_key(SUPERSEDED_HEADER) {
+            self.fault.raise(rejection.message());
         }
     }
 
@@ -97,8 +97,8 @@ impl PeerCredentials {
     }
 
     /// Records whether this node is bootstrapping a cluster.
-    pub(crate) fn set_bootstrapping(&self, founds: bool) {
-        self.founds.store(founds, Ordering::Release);
+    pub(crate) fn set_bootstrapping(&self, is_bootstrapping: bool) {
+        self.founds.store(is_bootstrapping, Ordering::Release);
     }
 
     pub(crate) fn node(&self) -> NodeId {
@@ -137,31 +137,31 @@ impl PeerCredentials {
     pub(crate) fn check<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let fields = request.metadata();
         let extensions = request.extensions();
-        if let Some(why) = self.superseded_reason(fields) {
-            let mut refusal = self.reject(&why);
-            refusal.metadata_mut().insert(SUPERSEDED_HEADER, MetadataValue::from_static("1"));
-            return Err(refusal);
+        if let Some(reason) = self.superseded_reason(fields) {
+            let mut rejection = self.reject(&reason);
+            rejection.metadata_mut().insert(SUPERSEDED_HEADER, MetadataValue::from_static("1"));
+            return Err(rejection);
         }
         let checked = self.check_caller(fields, extensions).and_then(|from| self.check_cluster(fields).map(|()| from));
-        checked.map_err(|why| self.reject(&why))
+        checked.map_err(|reason| self.reject(&reason))
     }
 
     /// Validates a request that is allowed before this node has joined a cluster, and returns the sender's node ID.
     pub(crate) fn check_before_join<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
-        self.check_caller(request.metadata(), request.extensions()).map_err(|why| self.reject(&why))
+        self.check_caller(request.metadata(), request.extensions()).map_err(|reason| self.reject(&reason))
     }
 
     /// Returns a rejection status, and logs the reason unless it has already been logged.
-    pub(crate) fn reject(&self, why: &str) -> Status {
-        self.log_rejection(why);
-        Status::failed_precondition(why)
+    pub(crate) fn reject(&self, reason: &str) -> Status {
+        self.log_rejection(reason);
+        Status::failed_precondition(reason)
     }
 
     /// Logs the reason for rejecting a request. Each reason is logged only once.
-    pub(crate) fn log_rejection(&self, why: &str) {
+    pub(crate) fn log_rejection(&self, message: &str) {
         let mut logged = self.logged.lock();
-        if logged.len() < LOGGED_MAX && logged.insert(why.to_owned()) {
-            tracing::warn!(reason = %why, "rejected a request from a peer");
+        if logged.len() < LOGGED_MAX && logged.insert(message.to_owned()) {
+            tracing::warn!(reason = %message, "rejected a request from a peer");
             if logged.len() == LOGGED_MAX {
                 tracing::warn!("too many different peer errors; further rejected peer requests will not be logged");
             }
@@ -205,13 +205,13 @@ impl PeerCredentials {
     fn check_cluster(&self, fields: &MetadataMap) -> Result<(), String> {
         let meant = field(fields, TO_STORE_HEADER)?;
         if !meant.is_empty() && meant != hex::encode(self.store) {
-            let why =
+            let reason =
                 format!("node {} lost its data; remove it from the cluster and add it again with a new ID", self.node);
             // If this node is not in a cluster yet, a peer can know it by another store only because it lost its data.
             if self.cluster.get().is_none() || self.founds.load(Ordering::Acquire) {
-                self.fault.raise(why.clone());
+                self.fault.raise(reason.clone());
             }
-            return Err(why);
+            return Err(reason);
         }
         let theirs = field(fields, CLUSTER_HEADER)?;
         match self.cluster.get().map(hex::encode) {
@@ -228,8 +228,8 @@ fn field<'a>(fields: &'a MetadataMap, name: &str) -> Result<&'a str, String> {
 }
 
 fn has_node_certificate(extensions: &Extensions, node: NodeId) -> bool {
-    let shown = extensions.get::<CallerCertificates>().and_then(|shown| shown.0.as_deref());
-    shown.and_then(<[_]>::first).is_some_and(|certificate| tls::is_issued_for(certificate, node))
+    let presented = extensions.get::<CallerCertificates>().and_then(|presented| presented.0.as_deref());
+    presented.and_then(<[_]>::first).is_some_and(|certificate| tls::is_issued_for(certificate, node))
 }
 
 #[cfg(test)]

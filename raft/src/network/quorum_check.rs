@@ -32,42 +32,43 @@ impl PeerService {
         let changed = match change {
             VoterChange::More(node) | VoterChange::Less(node) => node,
         };
-        let mut asked: BTreeSet<NodeId> = membership.voter_ids().collect();
-        asked.insert(changed);
-        let answers = asked.into_iter().map(|id| {
+        let mut nodes: BTreeSet<NodeId> = membership.voter_ids().collect();
+        nodes.insert(changed);
+        let responses = nodes.into_iter().map(|id| {
             let addr = membership.get_node(&id).map(|node| node.addr.clone());
             async move {
                 let Some(addr) = addr.filter(|_| id != self.pass.node()) else { return (id, id == self.pass.node()) };
-                let answer = members::status(&self.dial, id, &addr, false);
-                let within = self.dial.round_trips().timeout(id, RESPONSE_TIMEOUT);
-                (id, tokio::time::timeout(within, answer).await.is_ok_and(|answer| answer.is_ok()))
+                let response = members::status(&self.dial, id, &addr, false);
+                let timeout = self.dial.round_trips().timeout(id, RESPONSE_TIMEOUT);
+                (id, tokio::time::timeout(timeout, response).await.is_ok_and(|response| response.is_ok()))
             }
         });
-        rejection_reason(change, &futures_util::future::join_all(answers).await)
+        rejection_reason(change, &futures_util::future::join_all(responses).await)
     }
 }
 
 /// Returns the reason to reject a change, given whether each voter and the affected node responded.
-fn rejection_reason(change: VoterChange, answers: &[(NodeId, bool)]) -> Option<String> {
-    let remain = answers.iter().filter(|(id, _)| change != VoterChange::Less(*id));
-    let silent: Vec<String> = remain.clone().filter(|(_, is_there)| !is_there).map(|(id, _)| id.to_string()).collect();
-    if silent.is_empty() {
+fn rejection_reason(change: VoterChange, responses: &[(NodeId, bool)]) -> Option<String> {
+    let remain = responses.iter().filter(|(id, _)| change != VoterChange::Less(*id));
+    let unresponsive: Vec<String> =
+        remain.clone().filter(|(_, responded)| !responded).map(|(id, _)| id.to_string()).collect();
+    if unresponsive.is_empty() {
         return None;
     }
-    let nodes = format!("node {}", silent.join(", node "));
-    let has_majority = 2 * (remain.clone().count() - silent.len()) > remain.count();
+    let nodes = format!("node {}", unresponsive.join(", node "));
+    let has_majority = 2 * (remain.clone().count() - unresponsive.len()) > remain.count();
     match change {
         // Removing a dead node is an improvement, as long as the remaining voters have a responsive majority.
-        VoterChange::Less(gone) if has_majority && answers.contains(&(gone, false)) => None,
-        VoterChange::Less(gone) if has_majority => Some(format!(
-            "Node {gone} is healthy and cannot be removed while another voter is unresponsive ({nodes}). Start or \
+        VoterChange::Less(removed) if has_majority && responses.contains(&(removed, false)) => None,
+        VoterChange::Less(removed) if has_majority => Some(format!(
+            "Node {removed} is healthy and cannot be removed while another voter is unresponsive ({nodes}). Start or \
                  remove the unresponsive node first."
         )),
-        VoterChange::Less(gone) => Some(format!(
-            "Removing node {gone} would leave the cluster without a majority, because other voters are \
+        VoterChange::Less(removed) => Some(format!(
+            "Removing node {removed} would leave the cluster without a majority, because other voters are \
                  unresponsive ({nodes}). Start them first."
         )),
-        VoterChange::More(new) if silent == [new.to_string()] => {
+        VoterChange::More(new) if unresponsive == [new.to_string()] => {
             Some(format!("Cannot make {nodes} a voter because it is not responding. Start it and try again."))
         }
         VoterChange::More(new) => Some(format!(

@@ -103,13 +103,13 @@ impl peer::raft_server::Raft for PeerService {
     ) -> Result<Response<AppendResponses>, Status> {
         let from = self.pass.check(&request)?;
         // An invalid message ends the stream. The leader then opens a new stream.
-        let pass = self.pass.clone();
+        let credentials = self.pass.clone();
         let readable = move |message: Result<peer::AppendRequest, Status>| {
             let read = message.and_then(wire::decode_append);
             if let Err(status) = &read
                 && accept::is_invalid_request(status.code())
             {
-                pass.log_rejection(&format!("node {from}: {}", status.message()));
+                credentials.log_rejection(&format!("node {from}: {}", status.message()));
             }
             std::future::ready(read.ok())
         };
@@ -146,17 +146,17 @@ impl peer::raft_server::Raft for PeerService {
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         self.pass.check(&request)?;
-        let asked = wire::decode_vote_request(request.into_inner())?;
-        let voted = self.raft.vote(asked).await.map_err(stopped_status)?;
+        let vote_request = wire::decode_vote_request(request.into_inner())?;
+        let voted = self.raft.vote(vote_request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
     async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
         let from = self.pass.check(&request)?;
-        let asked = wire::decode_vote_request(request.into_inner())?;
+        let vote_request = wire::decode_vote_request(request.into_inner())?;
         let round_trip = self.dial.round_trips().latest(from).unwrap_or_default();
-        let mut voted = self.raft.pre_vote(asked.clone()).await.map_err(stopped_status)?;
-        voted.vote_granted &= !self.dial.pre_votes.wins_tie(&asked, round_trip);
+        let mut voted = self.raft.pre_vote(vote_request.clone()).await.map_err(stopped_status)?;
+        voted.vote_granted &= !self.dial.pre_votes.wins_tie(&vote_request, round_trip);
         Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 

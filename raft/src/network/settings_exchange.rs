@@ -67,7 +67,7 @@ pub struct SettingsMessage {
 }
 
 impl SettingsMessage {
-    /// Builds the request of a call. The name is sent as a known setting, and a non-empty body as a given setting.
+    /// Builds the request of a call. The name is sent as a known setting, and a non-empty body as an update.
     #[must_use]
     pub fn request(name: &str, body: Vec<u8>) -> Self {
         let version = Version::default();
@@ -130,7 +130,7 @@ pub trait Settings: Send + Sync + fmt::Debug {
 }
 
 impl Participant {
-    /// Sends this node's settings to a member, and returns the member's settings. The timeout is `within` plus the
+    /// Sends this node's settings to a member, and returns the member's settings. The call waits for `timeout` plus the
     /// measured network time.
     ///
     /// # Errors
@@ -140,7 +140,7 @@ impl Participant {
         &self,
         node: NodeId,
         message: SettingsMessage,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'_, Result<SettingsMessage, ExchangeError>> {
         Box::pin(async move {
             let address = self.member_address(node).ok_or(ExchangeError::NotMember)?;
@@ -150,8 +150,8 @@ impl Participant {
                 let request = self.dial().pass.sign(Request::new(peer::Settings::from(message)), node, None);
                 Ok(client.exchange(request).await?.into_inner())
             };
-            match tokio::time::timeout(self.dial().round_trips().timeout(node, within), call).await {
-                Ok(Ok(answer)) => Ok(answer.into()),
+            match tokio::time::timeout(self.dial().round_trips().timeout(node, timeout), call).await {
+                Ok(Ok(response)) => Ok(response.into()),
                 Ok(Err(status)) => Err(exchange_error(&status)),
                 Err(_) => Err(ExchangeError::TimedOut),
             }
@@ -179,8 +179,8 @@ impl PeerService {
         }
         let settings: &Arc<dyn Settings> =
             self.settings.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
-        let answer = settings.merge(request.into_inner().into()).await;
-        answer.map(|message| Response::new(message.into())).map_err(|error| Status::internal(error.0))
+        let response = settings.merge(request.into_inner().into()).await;
+        response.map(|message| Response::new(message.into())).map_err(|error| Status::internal(error.0))
     }
 }
 

@@ -33,13 +33,13 @@ pub enum FetchError {
 
 /// Fetches a stored response from a member, without a timeout.
 pub(crate) async fn fetch(
-    dial: &Dialer,
+    dialer: &Dialer,
     node: NodeId,
     address: &str,
     name: [u8; 16],
 ) -> Result<Option<Vec<u8>>, Status> {
-    let client = LedgerClient::new(dial.connect(node, address).await?);
+    let client = LedgerClient::new(dialer.connect(node, address).await?);
     let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let request = dial.pass.sign(Request::new(peer::FetchRequest { name: name.to_vec() }), node, None);
+    let request = dialer.pass.sign(Request::new(peer::FetchRequest { name: name.to_vec() }), node, None);
     Ok(client.fetch(request).await?.into_inner().kept)
 }

@@ -161,12 +161,12 @@ struct MatchingFiles {
 impl MatchingFiles {
     fn from_pem(files: &TlsFiles, pem: Pem) -> Result<Self, Problem> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let authorities = certificates(CA, &files.ca, &pem.ca)?;
+        let ca_certificates = certificates(CA, &files.ca, &pem.ca)?;
         let chain = certificates(CERT, &files.cert, &pem.cert)?;
         let key = PrivateKeyDer::from_pem_slice(&pem.key).map_err(|error| problem(KEY, &files.key, error))?;
         let mut roots = RootCertStore::empty();
-        for authority in &authorities {
-            roots.add(authority.clone()).map_err(|error| problem(CA, &files.ca, error))?;
+        for ca_certificate in &ca_certificates {
+            roots.add(ca_certificate.clone()).map_err(|error| problem(CA, &files.ca, error))?;
         }
         let roots = Arc::new(roots);
         let asks = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
@@ -190,20 +190,21 @@ impl MatchingFiles {
         client.alpn_protocols.push(b"h2".to_vec());
         let acceptor = TlsAcceptor::from(Arc::new(server));
         let connector = TlsConnector::from(Arc::new(client));
-        Ok(Self { pem, chain, authorities, roots, acceptor, connector })
+        Ok(Self { pem, chain, authorities: ca_certificates, roots, acceptor, connector })
     }
 
     /// Checks that other nodes would accept the certificate now. It must be signed by the CA, issued for this node, and
     /// within its validity period.
     fn check(&self, files: &TlsFiles, node: NodeId) -> Result<(), Problem> {
-        let unfit = |why: &dyn std::fmt::Display| problem(CERT, &files.cert, why);
+        let unfit = |reason: &dyn std::fmt::Display| problem(CERT, &files.cert, reason);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(self.roots.clone(), provider).build();
         let verifier = verifier.map_err(|error| unfit(&error))?;
         let expected = ServerName::try_from(name(node)).map_err(|error| unfit(&error))?;
         let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::cluster_wall_us()));
-        let (own, others) = self.chain.split_first().ok_or_else(|| unfit(&"the file contains no certificate"))?;
-        match verifier.verify_server_cert(own, others, &expected, &[], now) {
+        let (leaf, intermediates) =
+            self.chain.split_first().ok_or_else(|| unfit(&"the file contains no certificate"))?;
+        match verifier.verify_server_cert(leaf, intermediates, &expected, &[], now) {
             Ok(_) => Ok(()),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -220,18 +221,18 @@ impl MatchingFiles {
     /// The certificate expires when the first certificate in its chain does. If there are several CAs, the one that
     /// expires last counts, because it replaces the others.
     fn expiries(&self, files: &TlsFiles) -> Vec<CertExpiry> {
-        let ends = |all: &[CertificateDer<'_>]| {
-            all.iter().filter_map(|one| cert_validity::expires_at(one)).collect::<Vec<_>>()
+        let expiry = |all: &[CertificateDer<'_>]| {
+            all.iter().filter_map(|certificate| cert_validity::expires_at(certificate)).collect::<Vec<_>>()
         };
-        let cert = ends(&self.chain).into_iter().min().map(|ends| (CERT, &files.cert, ends));
-        let ca = ends(&self.authorities).into_iter().max().map(|ends| (CA, &files.ca, ends));
+        let cert = expiry(&self.chain).into_iter().min().map(|expiry| (CERT, &files.cert, expiry));
+        let ca = expiry(&self.authorities).into_iter().max().map(|expiry| (CA, &files.ca, expiry));
         let all = [cert, ca].into_iter().flatten();
-        all.map(|(key, file, ends)| CertExpiry { key, file: file.clone(), ends }).collect()
+        all.map(|(key, file, expiry)| CertExpiry { key, file: file.clone(), ends: expiry }).collect()
     }
 }
 
-fn problem(key: &str, path: &Path, why: impl std::fmt::Display) -> Problem {
-    Problem::new(key, format!("{}: {why}", path.display()))
+fn problem(key: &str, path: &Path, reason: impl std::fmt::Display) -> Problem {
+    Problem::new(key, format!("{}: {reason}", path.display()))
 }
 
 fn certificates(key: &str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Problem> {
@@ -258,9 +259,9 @@ pub fn certificate_node_id(cert: &Path) -> Option<NodeId> {
     let certificates = certificates(CERT, cert, &fs::read(cert).ok()?).ok()?;
     let parsed = rustls::server::ParsedCertificate::try_from(certificates.first()?).ok()?;
     // No node has ID 0, so verification fails with an error that lists the names in the certificate.
-    let nobody = ServerName::try_from(name(0)).ok()?;
-    let refusal = rustls::client::verify_server_name(&parsed, &nobody).err()?;
-    let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) = refusal else {
+    let unused_name = ServerName::try_from(name(0)).ok()?;
+    let error = rustls::client::verify_server_name(&parsed, &unused_name).err()?;
+    let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) = error else {
         return None;
     };
     let digits = |name: &String| Some(name.split_once("node-")?.1.chars().take_while(char::is_ascii_digit).collect());

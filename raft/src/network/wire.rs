@@ -13,8 +13,8 @@ use tonic::Status;
 
 use crate::types::{Entry, LogId, Membership, Node, Payload, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id};
 
-fn missing(what: &str) -> Status {
-    Status::invalid_argument(format!("{what} is missing"))
+fn missing(field: &str) -> Status {
+    Status::invalid_argument(format!("{field} is missing"))
 }
 
 pub(super) fn encode_vote(vote: &Vote) -> peer::RaftVote {
@@ -135,9 +135,9 @@ pub(super) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> peer::Vo
 }
 
 pub(super) fn decode_vote_request(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    let mut asked = VoteRequest::new(decode_vote(request.vote)?, request.last.map(decode_id));
-    asked.leadership_transfer = request.transfer;
-    Ok(asked)
+    let mut decoded = VoteRequest::new(decode_vote(request.vote)?, request.last.map(decode_id));
+    decoded.leadership_transfer = request.transfer;
+    Ok(decoded)
 }
 
 pub(super) fn encode_vote_response(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {

@@ -92,7 +92,7 @@ async fn a_purged_index_is_rejected_with_the_lowest_available_index() {
     // The purge after the last snapshot might still be running, so the lowest index that was just reported can be gone
     // too.
     let lowest = loop {
-        let Err(HistoryError::Purged { asked: 15, lowest }) = group.state_at(15).await else {
+        let Err(HistoryError::Purged { requested: 15, lowest }) = group.state_at(15).await else {
             panic!("entry 15 is purged")
         };
         match group.state_at(lowest).await {

@@ -20,7 +20,7 @@ const EXTERNAL_ACCOUNT: &str = "outside";
 
 /// Writes the entries of one transaction, which `reason` identifies. The entries must sum to zero.
 pub(crate) async fn post_entries(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     reason: &str,
     note: &str,
     entries: &[(&str, i64)],
@@ -29,7 +29,7 @@ pub(crate) async fn post_entries(
     assert_eq!(entries.iter().map(|(_, nano)| nano).sum::<i64>(), 0, "entries of {reason} sum to zero");
     for &(account, nano) in entries {
         let text = "INSERT INTO entries (reason, account, nano_usd, note, at_us) VALUES ($1, $2, $3, $4, $5)";
-        change.run(sql(text).bind(reason).bind(account).bind(nano).bind(note).bind(now_us)).await?;
+        tx.run(sql(text).bind(reason).bind(account).bind(nano).bind(note).bind(now_us)).await?;
     }
     Ok(())
 }
@@ -70,30 +70,31 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
     }
     let nano = sign * (usd * 1e9).round() as i64;
     let now_us = wall_us();
-    let mut change = market.database.begin().await?;
+    let mut tx = market.database.begin().await?;
     let text =
         "UPDATE users SET balance = balance + $1 WHERE id = $2 AND proven_us IS NOT NULL AND balance - held + $1 >= 0";
-    if change.run(sql(text).bind(nano).bind(&*user_id)).await? == 0 {
-        let there = market.database.fetch_optional(sql("SELECT id FROM users WHERE id = $1").bind(&*user_id)).await?;
-        return Err(if there.is_some() {
+    if tx.run(sql(text).bind(nano).bind(&*user_id)).await? == 0 {
+        let user_row =
+            market.database.fetch_optional(sql("SELECT id FROM users WHERE id = $1").bind(&*user_id)).await?;
+        return Err(if user_row.is_some() {
             invalid("The amount in `usd` exceeds the account's balance.")
         } else {
             not_found("The account")
         });
     }
     let reason = format!("payment:{reference}");
-    if change.fetch_optional(sql("SELECT reason FROM entries WHERE reason = $1").bind(&*reason)).await?.is_some() {
+    if tx.fetch_optional(sql("SELECT reason FROM entries WHERE reason = $1").bind(&*reason)).await?.is_some() {
         return Err(invalid(format!("A transaction with the reference \"{reference}\" has already been recorded.")));
     }
     post_entries(
-        &mut change,
+        &mut tx,
         &reason,
         if sign > 0 { "credit" } else { "payout" },
         &[(&user_id, nano), (EXTERNAL_ACCOUNT, -nano)],
         now_us,
     )
     .await?;
-    change.commit().await?;
+    tx.commit().await?;
     Ok(json_response(StatusCode::OK, &json!({ "user_id": user_id, "nano_usd": nano, "reference": reference })))
 }
 
@@ -112,13 +113,13 @@ pub(crate) async fn check(State(market): State<Market>, headers: HeaderMap) -> R
         .ok_or_else(|| not_found("The marketplace's own account"))?;
     let text = "SELECT u.id FROM users u LEFT JOIN (SELECT account, sum(nano_usd) AS nano FROM entries GROUP BY account) e ON e.account = u.id \
                 WHERE u.balance <> coalesce(e.nano, 0) OR u.held < 0 OR u.held > u.balance LIMIT 100";
-    let wrong = market.database.fetch_all(sql(text)).await?;
-    let wrong = wrong.iter().map(|row| row.text("id")).collect::<Result<Vec<_>, _>>()?;
+    let mismatched = market.database.fetch_all(sql(text)).await?;
+    let mismatched = mismatched.iter().map(|row| row.text("id")).collect::<Result<Vec<_>, _>>()?;
     Ok(json_response(
         StatusCode::OK,
         &json!({
             "entries": sums.unsigned("entries")?, "sum_nano_usd": sums.signed("total")?,
-            "commission_nano_usd": sums.signed("commission")?, "wrong_accounts": wrong,
+            "commission_nano_usd": sums.signed("commission")?, "wrong_accounts": mismatched,
         }),
     ))
 }

@@ -229,8 +229,8 @@ fn parse_email(text: &str) -> Result<(String, String), ApiError> {
 }
 
 impl Market {
-    async fn set_key(&self, id: &str, gets_another: bool) -> Result<Response, ApiError> {
-        let key = gets_another.then(new_key).transpose()?;
+    async fn set_key(&self, id: &str, issues_new_key: bool) -> Result<Response, ApiError> {
+        let key = issues_new_key.then(new_key).transpose()?;
         // The domain check ensures that no key is ever issued for the marketplace's own account.
         let text = "UPDATE users SET key_hash = $1 WHERE id = $2 AND proven_us IS NOT NULL AND domain <> ''";
         let user = sql(text).bind(key.as_deref().map(hash)).bind(id);
@@ -266,11 +266,11 @@ impl Market {
                 .ok_or_else(|| std::io::Error::other("failed to open the standard input of the mail command"))?;
             input.write_all(text.as_bytes()).await?;
             drop(input);
-            let ended = mail.wait().await?;
-            if ended.success() { Ok(()) } else { Err(std::io::Error::other(ended.to_string())) }
+            let exit_status = mail.wait().await?;
+            if exit_status.success() { Ok(()) } else { Err(std::io::Error::other(exit_status.to_string())) }
         };
         let sent = tokio::time::timeout(std::time::Duration::from_secs(20), sent).await;
-        sent.unwrap_or_else(|late| Err(late.into())).map_err(|cause| {
+        sent.unwrap_or_else(|timeout| Err(timeout.into())).map_err(|cause| {
             tracing::error!(%cause, program, "failed to send an email");
             no_mail()
         })

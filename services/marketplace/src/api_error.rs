@@ -25,8 +25,8 @@ pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
     reject(StatusCode::BAD_REQUEST, "invalid", message)
 }
 
-pub(crate) fn not_found(what: &str) -> ApiError {
-    reject(StatusCode::NOT_FOUND, "not_found", format!("{what} was not found."))
+pub(crate) fn not_found(subject: &str) -> ApiError {
+    reject(StatusCode::NOT_FOUND, "not_found", format!("{subject} was not found."))
 }
 
 impl From<sqlx::Error> for ApiError {
@@ -62,15 +62,15 @@ pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 pub(crate) type QueryResult<T> = Result<Query<T>, QueryRejection>;
 
 pub(crate) fn parse_query<T>(query: QueryResult<T>) -> Result<T, ApiError> {
-    query.map(|Query(asked)| asked).map_err(|cause| invalid(cause.body_text()))
+    query.map(|Query(parameters)| parameters).map_err(|cause| invalid(cause.body_text()))
 }
 
 /// Trims and validates a short text field, which must not be empty or contain line breaks or other control characters.
-pub(crate) fn validate_text(name: &str, text: &str, most: usize) -> Result<String, ApiError> {
+pub(crate) fn validate_text(name: &str, text: &str, max_length: usize) -> Result<String, ApiError> {
     let text = text.trim();
     match () {
         () if text.is_empty() => Err(invalid(format!("`{name}` must not be empty."))),
-        () if text.len() > most => Err(invalid(format!("`{name}` must be at most {most} bytes long."))),
+        () if text.len() > max_length => Err(invalid(format!("`{name}` must be at most {max_length} bytes long."))),
         () if text.chars().any(char::is_control) => {
             Err(invalid(format!("`{name}` must not contain control characters.")))
         }

@@ -79,21 +79,22 @@ impl Market {
 
     /// Authenticates the caller by the key in the `Authorization` header.
     pub(crate) async fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
-        let nobody = || {
+        let unauthorized = || {
             reject(
                 StatusCode::UNAUTHORIZED,
                 "unauthorized",
                 "The API key is missing or invalid. Send a marketplace key as `Authorization: Bearer KEY`.",
             )
         };
-        let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let key = given.and_then(|given| given.strip_prefix("Bearer ")).ok_or_else(nobody)?;
+        let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let key =
+            authorization.and_then(|authorization| authorization.strip_prefix("Bearer ")).ok_or_else(unauthorized)?;
         let hash = hash(key.trim());
         if hash.ct_eq(&self.admin).into() {
             return Ok(Caller::Admin);
         }
         let text = "SELECT id, domain, public_key, answers, unsigned, settled FROM users WHERE key_hash = $1";
-        let row = self.database.fetch_optional(sql(text).bind(hash)).await?.ok_or_else(nobody)?;
+        let row = self.database.fetch_optional(sql(text).bind(hash)).await?.ok_or_else(unauthorized)?;
         Ok(Caller::Account(account(&row)?))
     }
 

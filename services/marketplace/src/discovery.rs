@@ -44,7 +44,7 @@ pub(crate) async fn discover(
     let buyer = market.account(&headers).await?;
     let wanted: DiscoverRequest = read(&body)?;
     let model = validate_text("model", &wanted.model, 128)?;
-    let most = per_1k("max_price", wanted.max_price)?;
+    let max_price = per_1k("max_price", wanted.max_price)?;
     let key = buyer.public_key.ok_or_else(|| {
         reject(
             StatusCode::CONFLICT,
@@ -61,25 +61,25 @@ pub(crate) async fn discover(
         );
         return Err(reject(StatusCode::FORBIDDEN, "unsigned", message));
     }
-    let offers = market.offers(&buyer, &model, most, wanted.region.trim()).await?;
+    let offers = market.offers(&buyer, &model, max_price, wanted.region.trim()).await?;
     let (mut providers, now_us): (Vec<Value>, u64) = (Vec::new(), wall_us());
-    let mut change = market.database.begin().await?;
-    passes::release_unavailable(&mut change, Some(&buyer.id), now_us).await?;
+    let mut tx = market.database.begin().await?;
+    passes::release_unavailable(&mut tx, Some(&buyer.id), now_us).await?;
     for (offer, score) in &offers {
         // A buyer whose balance does not cover a full pass can still buy from the best supplier.
         let size = PassSize { nano_usd: market.config.pass_nano_usd(), may_be_less: providers.is_empty() };
         // If the balance does not cover this pass, it does not cover the passes for lower-ranked offers either.
-        let Some((pass, left)) = passes::renew(&mut change, &buyer, &key, offer, size, now_us).await? else { break };
+        let Some((pass, remaining)) = passes::renew(&mut tx, &buyer, &key, offer, size, now_us).await? else { break };
         providers.push(json!({
             "provider_id": offer.supplier, "endpoint": offer.endpoint, "model": offer.model, "score": score,
             "input_usd_per_million": offer.price.input_nano_usd_per_1k as f64 / 1e6,
             "output_usd_per_million": offer.price.output_nano_usd_per_1k as f64 / 1e6,
             "region": offer.region, "commission_percent": offer.price.commission_percent,
-            "pass": pass.sign(&market.signing), "left_nano_usd": left,
+            "pass": pass.sign(&market.signing), "left_nano_usd": remaining,
             "lasting_pass": Pass { until_s: now_us / 1_000_000 + LONG_LIFETIME_S, ..pass.clone() }.sign(&market.signing),
         }));
     }
-    change.commit().await?;
+    tx.commit().await?;
     if providers.is_empty() && !offers.is_empty() {
         return Err(reject(
             StatusCode::PAYMENT_REQUIRED,
@@ -100,7 +100,7 @@ impl Market {
         &self,
         buyer: &Account,
         model: &str,
-        most: u64,
+        max_price: u64,
         region: &str,
     ) -> Result<Vec<(AvailableOffer, f64)>, ApiError> {
         let text = "SELECT s.id, s.user_id, s.endpoint, s.model, s.region, s.input_nano_usd_per_1k, s.output_nano_usd_per_1k, \
@@ -112,7 +112,7 @@ impl Market {
                     AND s.user_id <> $3 AND ($4 = 1 OR (u.domain <> $5 AND s.host NOT IN (SELECT host FROM services WHERE user_id = $3))) \
                     AND NOT EXISTS (SELECT 1 FROM parted p WHERE p.buyer_id = $3 AND p.supplier_id = s.user_id) \
                     AND (s.seen_us IS NULL OR s.seen_us > $7) ORDER BY s.output_nano_usd_per_1k, s.id LIMIT $6";
-        let query = sql(text).bind(model).bind(most).bind(&*buyer.id).bind(u64::from(self.config.private));
+        let query = sql(text).bind(model).bind(max_price).bind(&*buyer.id).bind(u64::from(self.config.private));
         let query =
             query.bind(&*buyer.domain).bind(CANDIDATES_MAX).bind(wall_us().saturating_sub(HEARTBEAT_TIMEOUT_US));
         let rows = self.database.fetch_all(query).await?;
@@ -122,16 +122,16 @@ impl Market {
         offers.sort_by(|(_, a), (_, b)| b.is_near.cmp(&a.is_near).then_with(|| a.cmp_by_rank(b)));
         offers.truncate(OFFERS_MAX);
         offers.sort_by(|(_, a), (_, b)| a.cmp_by_rank(b));
-        Ok(offers.into_iter().map(|(offered, offer)| (offered, offer.score())).collect())
+        Ok(offers.into_iter().map(|(available, offer)| (available, offer.score())).collect())
     }
 }
 
 /// Reads the price of an offer from its database row.
 pub(crate) fn read_price(row: &Row, commission_percent: u64) -> Result<Price, sqlx::Error> {
-    let of = |column: &str| row.unsigned(column);
+    let read_column = |column: &str| row.unsigned(column);
     Ok(Price {
-        input_nano_usd_per_1k: of("input_nano_usd_per_1k")?,
-        output_nano_usd_per_1k: of("output_nano_usd_per_1k")?,
+        input_nano_usd_per_1k: read_column("input_nano_usd_per_1k")?,
+        output_nano_usd_per_1k: read_column("output_nano_usd_per_1k")?,
         commission_percent,
     })
 }
@@ -147,7 +147,7 @@ fn read_offer(row: &Row, region: &str, percent: u64) -> Result<(AvailableOffer, 
         tokens_per_sec: row.unsigned("tokens_per_sec")? as f64,
         is_near: !region.is_empty() && row.text("region")? == region,
     };
-    let offered = AvailableOffer {
+    let available = AvailableOffer {
         service: row.text("id")?,
         supplier: row.text("user_id")?,
         endpoint: row.text("endpoint")?,
@@ -155,5 +155,5 @@ fn read_offer(row: &Row, region: &str, percent: u64) -> Result<(AvailableOffer, 
         price,
         region: row.text("region")?,
     };
-    Ok((offered, offer))
+    Ok((available, offer))
 }

@@ -79,13 +79,13 @@ impl Market {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, bearer.clone())]);
             let (status, body) =
                 self.suppliers.get(&url, headers, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
-            let mut said: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let mut response: Value = serde_json::from_slice(&body).unwrap_or_default();
             if !status.is_success() {
                 return Err(format!("HTTP status {}", status.as_u16()));
             }
-            let page = serde_json::from_value::<Vec<Metadata>>(said["keys"].take());
+            let page = serde_json::from_value::<Vec<Metadata>>(response["keys"].take());
             keys.extend(page.map_err(|error| error.to_string())?);
-            match said["next"].as_str() {
+            match response["next"].as_str() {
                 Some(next) => after = format!("?after={next}"),
                 None => break,
             }

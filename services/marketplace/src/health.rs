@@ -39,21 +39,30 @@ impl Health {
         if reports.len() < REPORTERS_MIN || all == 0 {
             return None;
         }
-        let mean = |of: fn(&Self) -> u64| {
-            let sum: u128 = reports.iter().map(|(health, weight)| u128::from(of(health)) * u128::from(*weight)).sum();
+        let mean = |field: fn(&Self) -> u64| {
+            let sum: u128 =
+                reports.iter().map(|(health, weight)| u128::from(field(health)) * u128::from(*weight)).sum();
             u64::try_from(sum / all).unwrap_or(u64::MAX)
         };
-        Some(Self { p50_ms: mean(|it| it.p50_ms), p99_ms: mean(|it| it.p99_ms), success: mean(|it| it.success) })
+        Some(Self {
+            p50_ms: mean(|report| report.p50_ms),
+            p99_ms: mean(|report| report.p99_ms),
+            success: mean(|report| report.success),
+        })
     }
 
     /// Computes the health from trial requests. Each item is the latency of a trial, or `None` if the trial failed.
     fn from_trials(trials: &[Option<u64>]) -> Option<Self> {
         let mut latencies: Vec<u64> = trials.iter().flatten().copied().collect();
         latencies.sort_unstable();
-        let within = |percent: usize| latencies.get((latencies.len() * percent).div_ceil(100).saturating_sub(1));
+        let percentile = |percent: usize| latencies.get((latencies.len() * percent).div_ceil(100).saturating_sub(1));
         let success = latencies.len() as u64 * 10_000 / trials.len().max(1) as u64;
-        let of = |percent: usize, otherwise: u64| within(percent).copied().unwrap_or(otherwise);
-        let health = Self { p50_ms: of(50, Self::NEUTRAL.p50_ms), p99_ms: of(99, Self::NEUTRAL.p99_ms), success };
+        let percentile_or = |percent: usize, otherwise: u64| percentile(percent).copied().unwrap_or(otherwise);
+        let health = Self {
+            p50_ms: percentile_or(50, Self::NEUTRAL.p50_ms),
+            p99_ms: percentile_or(99, Self::NEUTRAL.p99_ms),
+            success,
+        };
         (trials.len() >= REPORTERS_MIN).then_some(health)
     }
 }
@@ -101,12 +110,12 @@ pub(crate) async fn report(
     // Ignore reports from the supplier itself and from accounts that have never paid for anything.
     let counts = buyer.settled > 0 && buyer.id != report.provider_id;
     if counts {
-        let mut change = market.database.begin().await?;
+        let mut tx = market.database.begin().await?;
         for service in &services {
             let model = service.text("model")?;
             let region = service.text("region")?;
             store_report(
-                &mut change,
+                &mut tx,
                 &buyer.id,
                 [&report.provider_id, endpoint, &model, &region],
                 health,
@@ -114,44 +123,48 @@ pub(crate) async fn report(
             )
             .await?;
         }
-        change.commit().await?;
+        tx.commit().await?;
     }
     Ok(json_response(StatusCode::OK, &json!({ "acknowledged": true, "counts": counts })))
 }
 
 async fn store_report(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     buyer: &str,
-    of: [&str; 4],
+    offer_key: [&str; 4],
     health: Health,
     is_postgres: bool,
 ) -> Result<(), sqlx::Error> {
-    let [provider, endpoint, model, _] = of;
+    let [provider, endpoint, model, _] = offer_key;
     let text = "INSERT INTO health_reports (provider_id, endpoint, model, reporter_id, latency_ms, latency_p99_ms, success_rate, at_us) \
                 VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (provider_id, endpoint, model, reporter_id) DO UPDATE SET \
                 latency_ms = excluded.latency_ms, latency_p99_ms = excluded.latency_p99_ms, success_rate = excluded.success_rate, \
                 at_us = excluded.at_us";
     let row = sql(text).bind(provider).bind(endpoint).bind(model).bind(buyer);
-    change.run(row.bind(health.p50_ms).bind(health.p99_ms).bind(health.success).bind(wall_us())).await?;
-    recompute(change, of, is_postgres).await
+    tx.run(row.bind(health.p50_ms).bind(health.p99_ms).bind(health.success).bind(wall_us())).await?;
+    recompute(tx, offer_key, is_postgres).await
 }
 
 /// Recomputes and stores a supplier's health from the recent reports and trials.
-pub(crate) async fn recompute(change: &mut DbTransaction, of: [&str; 4], is_postgres: bool) -> Result<(), sqlx::Error> {
-    let [provider, endpoint, model, region] = of;
+pub(crate) async fn recompute(
+    tx: &mut DbTransaction,
+    offer_key: [&str; 4],
+    is_postgres: bool,
+) -> Result<(), sqlx::Error> {
+    let [provider, endpoint, model, region] = offer_key;
     let now = wall_us();
     let since = now.saturating_sub(REPORT_TTL_US);
     let text = "SELECT r.latency_ms, r.latency_p99_ms, r.success_rate, u.settled FROM health_reports r JOIN users u ON u.id = r.reporter_id \
                 WHERE r.provider_id = $1 AND r.endpoint = $2 AND r.model = $3 AND r.at_us > $4";
-    let rows = change.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
+    let rows = tx.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
     let reports: Vec<(Health, u64)> = rows.iter().map(read_report).collect::<Result<_, _>>()?;
     let text = "SELECT is_answered, latency_ms FROM trials WHERE provider_id = $1 AND endpoint = $2 AND model = $3 AND at_us > $4";
-    let rows = change.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
+    let rows = tx.fetch_all(sql(text).bind(provider).bind(endpoint).bind(model).bind(since)).await?;
     let trials = rows.iter().map(|row| Ok((row.unsigned("is_answered")? > 0).then_some(row.unsigned("latency_ms")?)));
     let trials = trials.collect::<Result<Vec<_>, sqlx::Error>>()?;
     let known = Health::from_reports(&reports).or_else(|| Health::from_trials(&trials)).unwrap_or(Health::NEUTRAL);
     let query = sql(if is_postgres { POSTGRES } else { SQLITE }).bind(provider).bind(endpoint).bind(model).bind(region);
-    change.run(query.bind(known.p50_ms).bind(known.p99_ms).bind(known.success).bind(now)).await?;
+    tx.run(query.bind(known.p50_ms).bind(known.p99_ms).bind(known.success).bind(now)).await?;
     Ok(())
 }
 

@@ -37,12 +37,12 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
     market.admin(&headers).await?;
-    let mut change = market.database.begin().await?;
-    if change.run(sql("DELETE FROM models WHERE name = $1").bind(&*name)).await? == 0 {
+    let mut tx = market.database.begin().await?;
+    if tx.run(sql("DELETE FROM models WHERE name = $1").bind(&*name)).await? == 0 {
         return Err(not_found("The model"));
     }
     let text = "UPDATE services SET ended_us = $1 WHERE model = $2 AND ended_us IS NULL";
-    let ended = change.run(sql(text).bind(wall_us()).bind(&*name)).await?;
-    change.commit().await?;
-    Ok(json_response(StatusCode::OK, &json!({ "name": name, "ended_services": ended })))
+    let withdrawn = tx.run(sql(text).bind(wall_us()).bind(&*name)).await?;
+    tx.commit().await?;
+    Ok(json_response(StatusCode::OK, &json!({ "name": name, "ended_services": withdrawn })))
 }

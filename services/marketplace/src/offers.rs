@@ -64,17 +64,17 @@ pub(crate) async fn publish(
     }
     let id = crate::app::new_id()?;
     let now = wall_us();
-    let mut change = market.database.begin().await?;
+    let mut tx = market.database.begin().await?;
     let text =
         "UPDATE services SET ended_us = $1 WHERE user_id = $2 AND model = $3 AND endpoint = $4 AND ended_us IS NULL";
-    change.run(sql(text).bind(now).bind(&*account.id).bind(&*model).bind(&*endpoint)).await?;
+    tx.run(sql(text).bind(now).bind(&*account.id).bind(&*model).bind(&*endpoint)).await?;
     let text = "INSERT INTO services (id, user_id, model, endpoint, host, region, input_nano_usd_per_1k, output_nano_usd_per_1k, \
                 context, tokens_per_sec, made_us, reference, trial_us) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)";
     let service = sql(text).bind(&*id).bind(&*account.id).bind(&*model).bind(&*endpoint).bind(&*host).bind(&*region);
     let service = service.bind(price.input_nano_usd_per_1k).bind(price.output_nano_usd_per_1k);
     let service = service.bind(new.context).bind(new.capacity).bind(now).bind(&*reference);
-    change.run(service.bind(market.next_trial_us(now)?)).await?;
-    change.commit().await?;
+    tx.run(service.bind(market.next_trial_us(now)?)).await?;
+    tx.commit().await?;
     Ok(json_response(
         StatusCode::CREATED,
         &json!({ "id": id, "model": model, "endpoint": endpoint, "signing_key": market.signing.public_key() }),
@@ -177,8 +177,9 @@ async fn page(market: &Market, filter: &Filter) -> Result<Vec<Row>, ApiError> {
                 ON t.provider_id = s.user_id AND t.endpoint = s.endpoint AND t.model = s.model \
                 WHERE s.ended_us IS NULL AND s.id > $1 AND ($2 = '' OR s.model = $2) AND ($3 = '' OR s.region = $3) \
                 AND s.input_nano_usd_per_1k <= $4 AND s.output_nano_usd_per_1k <= $4 ORDER BY s.id LIMIT $5";
-    let most = filter.max_price.map_or(Ok(u64::MAX >> 1), |price| per_1k("max_price", price))?;
-    let query = sql(text).bind(&*filter.after).bind(&*filter.model).bind(&*filter.region).bind(most).bind(PAGE_SIZE);
+    let max_price = filter.max_price.map_or(Ok(u64::MAX >> 1), |price| per_1k("max_price", price))?;
+    let query =
+        sql(text).bind(&*filter.after).bind(&*filter.model).bind(&*filter.region).bind(max_price).bind(PAGE_SIZE);
     Ok(market.database.fetch_all(query).await?)
 }
 

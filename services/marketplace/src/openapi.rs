@@ -192,22 +192,22 @@ pub(crate) fn document() -> Value {
     })
 }
 
-fn describe_route(Route(_, path, who, summary, fields): &Route) -> Value {
+fn describe_route(Route(_, path, access, summary, fields): &Route) -> Value {
     let mut operation = json!({
         "summary": summary,
         "responses": { "200": { "description": "Done" }, "default": { "description": "The request was rejected. `error` contains a code and a message" } },
     });
-    if *who != Anybody {
+    if *access != Anybody {
         operation["security"] = json!([{ "key": [] }]);
-        operation["x-for"] = match who {
+        operation["x-for"] = match access {
             Account => "accounts",
             Admin => "the admin",
             _ => "accounts and the admin",
         }
         .into();
     }
-    let named = path.split('{').skip(1).filter_map(|rest| rest.split('}').next());
-    let parameters: Vec<Value> = named
+    let path_names = path.split('{').skip(1).filter_map(|rest| rest.split('}').next());
+    let parameters: Vec<Value> = path_names
         .map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }))
         .collect();
     if !parameters.is_empty() {

@@ -38,7 +38,7 @@ pub(crate) struct PassSize {
 /// Issues a pass for an offer, or extends the buyer's existing pass. Returns the pass and its unspent amount, or `None`
 /// if the balance is insufficient.
 pub(crate) async fn renew(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     buyer: &Account,
     key: &PublicKey,
     offer: &AvailableOffer,
@@ -47,7 +47,7 @@ pub(crate) async fn renew(
 ) -> Result<Option<(Pass, u64)>, ApiError> {
     let text = "SELECT id, max_nano_usd, spent_nano_usd, is_released FROM passes WHERE buyer_id = $1 AND service_id = $2 AND public_key = $3 \
                 AND closed_us IS NULL";
-    let known = change.fetch_optional(sql(text).bind(&*buyer.id).bind(&*offer.service).bind(&*key.to_string())).await?;
+    let known = tx.fetch_optional(sql(text).bind(&*buyer.id).bind(&*offer.service).bind(&*key.to_string())).await?;
     let (id, max, spent, is_released) = match &known {
         Some(row) => {
             let is_released = row.unsigned("is_released")? > 0;
@@ -60,21 +60,21 @@ pub(crate) async fn renew(
     let mut more = size.nano_usd.saturating_sub(held);
     if size.may_be_less {
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
-        let free = change.fetch_optional(sql(text).bind(&*buyer.id)).await?.map_or(Ok(0), |row| row.signed("free"))?;
-        more = more.min(u64::try_from(free).unwrap_or(0));
+        let available = tx.fetch_optional(sql(text).bind(&*buyer.id)).await?.map_or(Ok(0), |row| row.signed("free"))?;
+        more = more.min(u64::try_from(available).unwrap_or(0));
     }
-    let left = held + more;
+    let remaining = held + more;
     let text = "UPDATE users SET held = held + $1 WHERE id = $2 AND balance - held >= $1";
-    if left == 0 || more > 0 && change.run(sql(text).bind(more).bind(&*buyer.id)).await? == 0 {
+    if remaining == 0 || more > 0 && tx.run(sql(text).bind(more).bind(&*buyer.id)).await? == 0 {
         return Ok(None);
     }
     // Store the later expiration time of the long-lived pass, which the buyer keeps for marketplace outages.
-    let max = spent + left;
+    let max = spent + remaining;
     let until_us = now_us + LONG_LIFETIME_S * 1_000_000;
     if known.is_some() {
         let text = "UPDATE passes SET max_nano_usd = $1, until_us = $2, is_released = 0, commission_percent = $3 WHERE id = $4";
         let pass = sql(text).bind(max).bind(until_us).bind(offer.price.commission_percent);
-        change.run(pass.bind(&*id)).await?;
+        tx.run(pass.bind(&*id)).await?;
     } else {
         let text = "INSERT INTO passes (id, buyer_id, service_id, supplier_id, model, public_key, input_nano_usd_per_1k, \
                     output_nano_usd_per_1k, commission_percent, max_nano_usd, until_us) \
@@ -86,7 +86,7 @@ pub(crate) async fn renew(
             .bind(offer.price.input_nano_usd_per_1k)
             .bind(offer.price.output_nano_usd_per_1k)
             .bind(offer.price.commission_percent);
-        change.run(pass.bind(max).bind(until_us)).await?;
+        tx.run(pass.bind(max).bind(until_us)).await?;
     }
     let pass = Pass {
         id,
@@ -97,7 +97,7 @@ pub(crate) async fn renew(
         buyer: *key,
         until_s: now_us / 1_000_000 + LIFETIME_S,
     };
-    Ok(Some((pass, left)))
+    Ok(Some((pass, remaining)))
 }
 
 /// Releases the funds that passes reserve for unresponsive suppliers and withdrawn offers, for one buyer or for all
@@ -105,19 +105,19 @@ pub(crate) async fn renew(
 ///
 /// Earlier responses are still paid, as far as the buyer's balance allows.
 pub(crate) async fn release_unavailable(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     buyer: Option<&str>,
     now_us: u64,
 ) -> Result<(), sqlx::Error> {
     let text = "SELECT p.id, p.buyer_id, p.max_nano_usd - p.spent_nano_usd AS left FROM passes p JOIN services s ON s.id = p.service_id \
                 WHERE p.closed_us IS NULL AND p.is_released = 0 AND (p.buyer_id = $1 OR $1 = '') \
                 AND (s.ended_us IS NOT NULL OR s.seen_us < $2) ORDER BY p.buyer_id, p.id LIMIT 500";
-    let gone = sql(text).bind(buyer.unwrap_or_default()).bind(now_us.saturating_sub(HEARTBEAT_TIMEOUT_US));
-    for row in change.fetch_all(gone).await? {
+    let unavailable = sql(text).bind(buyer.unwrap_or_default()).bind(now_us.saturating_sub(HEARTBEAT_TIMEOUT_US));
+    for row in tx.fetch_all(unavailable).await? {
         let text = "UPDATE passes SET is_released = 1 WHERE id = $1 AND is_released = 0";
-        if change.run(sql(text).bind(&*row.text("id")?)).await? > 0 {
+        if tx.run(sql(text).bind(&*row.text("id")?)).await? > 0 {
             let text = "UPDATE users SET held = held - $1 WHERE id = $2";
-            change.run(sql(text).bind(row.unsigned("left")?).bind(&*row.text("buyer_id")?)).await?;
+            tx.run(sql(text).bind(row.unsigned("left")?).bind(&*row.text("buyer_id")?)).await?;
         }
     }
     Ok(())
@@ -139,18 +139,18 @@ pub(crate) struct IssuedPass {
 }
 
 /// Loads a pass, and locks it until the transaction ends.
-pub(crate) async fn lock(change: &mut DbTransaction, id: &str) -> Result<Option<IssuedPass>, ApiError> {
-    change.run(sql("UPDATE passes SET reports = reports + 1 WHERE id = $1").bind(id)).await?;
+pub(crate) async fn lock(tx: &mut DbTransaction, id: &str) -> Result<Option<IssuedPass>, ApiError> {
+    tx.run(sql("UPDATE passes SET reports = reports + 1 WHERE id = $1").bind(id)).await?;
     let text = "SELECT id, buyer_id, supplier_id, model, public_key, input_nano_usd_per_1k, output_nano_usd_per_1k, \
                 commission_percent, max_nano_usd, spent_nano_usd, is_released, closed_us FROM passes WHERE id = $1";
-    let Some(row) = change.fetch_optional(sql(text).bind(id)).await? else { return Ok(None) };
+    let Some(row) = tx.fetch_optional(sql(text).bind(id)).await? else { return Ok(None) };
     let mut issued = read_pass(&row)?;
     if issued.is_released {
         // Funds that other passes have reserved since the release are not available.
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
-        let free =
-            change.fetch_optional(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
-        issued.left = issued.left.min(u64::try_from(free).unwrap_or(0));
+        let available =
+            tx.fetch_optional(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
+        issued.left = issued.left.min(u64::try_from(available).unwrap_or(0));
     }
     Ok(Some(issued))
 }

@@ -76,7 +76,7 @@ pub(crate) async fn show(
 pub async fn export_csv(config: &Config, month: &str) -> anyhow::Result<String> {
     let database = Database::open_with(&config.database_address()?, SCHEMA).await?;
     database.prepare().await?;
-    let lines = lines(&database, month).await.map_err(|refusal| anyhow::anyhow!(refusal.message))?;
+    let lines = lines(&database, month).await.map_err(|error| anyhow::anyhow!(error.message))?;
     database.close().await;
     Ok(csv(month, &lines))
 }
@@ -110,7 +110,7 @@ impl StatementRow {
 
     fn cells(&self, month: &str) -> [String; COLUMNS.len()] {
         let [buyer, buyer_email, supplier, supplier_email, model] = self.names.clone();
-        let [answers, prompt, completion] = self.counts.map(|count| count.to_string());
+        let [responses, prompt, completion] = self.counts.map(|count| count.to_string());
         let [cost, commission, total] = [self.cost, self.commission, self.cost + self.commission].map(dollars);
         [
             month.to_owned(),
@@ -119,7 +119,7 @@ impl StatementRow {
             supplier,
             supplier_email,
             model,
-            answers,
+            responses,
             prompt,
             completion,
             cost,
@@ -171,12 +171,12 @@ fn month_range(month: &str) -> Option<[u64; 2]> {
     let (year, number): (i32, u8) = (year.parse().ok()?, number.parse().ok()?);
     let first = Month::try_from(number).ok()?;
     let after = if first == Month::December { (year + 1, Month::January) } else { (year, first.next()) };
-    let begins = |(year, month)| {
+    let start_of = |(year, month)| {
         let days = Date::from_calendar_date(year, month, 1).ok()?.to_julian_day()
             - Date::from_ordinal_date(1970, 1).ok()?.to_julian_day();
         Some(u64::try_from(days).ok()? * 86_400_000_000)
     };
-    Some([begins((year, first))?, begins(after)?])
+    Some([start_of((year, first))?, start_of(after)?])
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl Market {
             |market| Box::pin(async move { Ok(market.database.prepare().await?) }),
         );
         jobs.schedule(Job::new("pass-expiry"), Schedule::every(SWEEP_INTERVAL), self.clone(), |market| {
-            Box::pin(async move { Ok(market.sweep(base::clock::wall_us()).await.map_err(|refusal| refusal.message)?) })
+            Box::pin(async move { Ok(market.sweep(base::clock::wall_us()).await.map_err(|error| error.message)?) })
         });
     }
 
@@ -41,9 +41,9 @@ impl Market {
         self.database
             .run(sql("DELETE FROM trials WHERE at_us < $1").bind(now_us.saturating_sub(REPORT_TTL_US)))
             .await?;
-        let mut change = self.database.begin().await?;
-        release_unavailable(&mut change, None, now_us).await?;
-        change.commit().await?;
+        let mut tx = self.database.begin().await?;
+        release_unavailable(&mut tx, None, now_us).await?;
+        tx.commit().await?;
         let before = now_us.saturating_sub(REPORT_GRACE_US);
         while self.close_unsigned(before, now_us).await? + self.close_passes(before, now_us).await? > 0 {}
         Ok(())
@@ -57,23 +57,23 @@ impl Market {
                     AND NOT EXISTS (SELECT 1 FROM trades t WHERE t.pass_id = r.pass_id AND t.request_id = r.request_id) \
                     ORDER BY r.pass_id, r.request_id LIMIT $2";
         let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;
-        let mut change = self.database.begin().await?;
-        let mut owed = AccountDeltas::default();
+        let mut tx = self.database.begin().await?;
+        let mut deltas = AccountDeltas::default();
         for row in &rows {
             let pass = row.text("pass_id")?;
             let request = row.text("request_id")?;
-            let Some(pass) = lock(&mut change, &pass).await? else { continue };
+            let Some(pass) = lock(&mut tx, &pass).await? else { continue };
             let text = "SELECT state FROM trades WHERE pass_id = $1 AND request_id = $2";
-            if change.fetch_optional(sql(text).bind(&*pass.id).bind(&*request)).await?.is_some() {
+            if tx.fetch_optional(sql(text).bind(&*pass.id).bind(&*request)).await?.is_some() {
                 continue;
             }
             let tokens =
                 Tokens { prompt: row.unsigned("prompt_tokens")?, completion: row.unsigned("completion_tokens")? };
-            record(&mut change, &pass, &request, "unsigned", tokens, BalanceChanges::default(), now_us).await?;
-            owed.entry(&pass.buyer).add(AccountDelta { answers: 1, unsigned: 1, ..AccountDelta::default() });
+            record(&mut tx, &pass, &request, "unsigned", tokens, BalanceChanges::default(), now_us).await?;
+            deltas.entry(&pass.buyer).add(AccountDelta { answers: 1, unsigned: 1, ..AccountDelta::default() });
         }
-        owed.pay(&mut change).await?;
-        change.commit().await?;
+        deltas.pay(&mut tx).await?;
+        tx.commit().await?;
         Ok(rows.len())
     }
 
@@ -81,18 +81,18 @@ impl Market {
     async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT id FROM passes WHERE closed_us IS NULL AND until_us < $1 ORDER BY id LIMIT $2";
         let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;
-        let mut change = self.database.begin().await?;
-        let mut owed = AccountDeltas::default();
+        let mut tx = self.database.begin().await?;
+        let mut deltas = AccountDeltas::default();
         for row in &rows {
-            let Some(pass) = lock(&mut change, &row.text("id")?).await? else { continue };
+            let Some(pass) = lock(&mut tx, &row.text("id")?).await? else { continue };
             let text = "UPDATE passes SET closed_us = $1 WHERE id = $2 AND closed_us IS NULL AND until_us < $3";
-            if change.run(sql(text).bind(now_us).bind(&*pass.id).bind(before)).await? > 0 {
-                let left = if pass.is_released { 0 } else { i64::try_from(pass.left).unwrap_or(i64::MAX) };
-                owed.entry(&pass.buyer).add(AccountDelta { released: left, ..AccountDelta::default() });
+            if tx.run(sql(text).bind(now_us).bind(&*pass.id).bind(before)).await? > 0 {
+                let remaining = if pass.is_released { 0 } else { i64::try_from(pass.left).unwrap_or(i64::MAX) };
+                deltas.entry(&pass.buyer).add(AccountDelta { released: remaining, ..AccountDelta::default() });
             }
         }
-        owed.pay(&mut change).await?;
-        change.commit().await?;
+        deltas.pay(&mut tx).await?;
+        tx.commit().await?;
         Ok(rows.len())
     }
 }

@@ -42,15 +42,15 @@ pub(crate) async fn record_heartbeat(
             "Each text field must be 1 to 64 characters long and contain only letters, digits, spaces and `-_.`.",
         ));
     }
-    let mut change = market.database.begin().await?;
+    let mut tx = market.database.begin().await?;
     let text = "INSERT INTO installations (id, version, platform, database_type, nodes, first_us, last_us) \
                 VALUES ($1, $2, $3, $4, $5, $6, $6) ON CONFLICT (id) DO UPDATE SET version = excluded.version, \
                 platform = excluded.platform, database_type = excluded.database_type, nodes = excluded.nodes, last_us = excluded.last_us";
     let installation = sql(text).bind(&*install_id).bind(&*version).bind(&*platform).bind(&*database);
-    change.run(installation.bind(nodes).bind(now_us)).await?;
+    tx.run(installation.bind(nodes).bind(now_us)).await?;
     let text = "INSERT INTO installation_days (day, id) VALUES ($1, $2) ON CONFLICT (day, id) DO NOTHING";
-    change.run(sql(text).bind(now_us / DAY_US).bind(&*install_id)).await?;
-    change.commit().await?;
+    tx.run(sql(text).bind(now_us / DAY_US).bind(&*install_id)).await?;
+    tx.commit().await?;
     Ok(json_response(StatusCode::OK, &json!({ "newest_version": market.config.newest_version })))
 }
 

@@ -39,15 +39,15 @@ struct TrialResponse {
 
 impl TrialResponse {
     fn read(bytes: &[u8]) -> Option<Self> {
-        let said: Value = serde_json::from_slice(bytes).ok()?;
-        let called = said["choices"][0]["message"]["tool_calls"].as_array().into_iter().flatten();
-        let tools = called.map(|call| {
+        let body: Value = serde_json::from_slice(bytes).ok()?;
+        let tool_calls = body["choices"][0]["message"]["tool_calls"].as_array().into_iter().flatten();
+        let tools = tool_calls.map(|call| {
             let name = &call["function"]["name"];
             let arguments = &call["function"]["arguments"];
             let arguments = arguments.as_str().and_then(|text| serde_json::from_str(text).ok());
             (name.as_str().unwrap_or_default().to_owned(), arguments.unwrap_or_default())
         });
-        let count = |field: &str| said["usage"][field].as_u64();
+        let count = |field: &str| body["usage"][field].as_u64();
         let tokens = Tokens { prompt: count("prompt_tokens")?, completion: count("completion_tokens")? };
         Some(Self { tools: tools.collect(), tokens })
     }
@@ -81,7 +81,7 @@ impl Market {
         let Some(every_us) = DAY_US.checked_div(self.config.trials_per_day) else { return };
         let interval = Duration::from_micros(every_us / 2).min(Duration::from_secs(60));
         jobs.schedule(Job::new("supplier-trials"), Schedule::every(interval), self.clone(), |market| {
-            Box::pin(async move { Ok(market.run_due_trials().await.map_err(|refusal| refusal.message)?) })
+            Box::pin(async move { Ok(market.run_due_trials().await.map_err(|error| error.message)?) })
         });
     }
 
@@ -96,23 +96,23 @@ impl Market {
         let text = "SELECT s.* FROM services s JOIN users u ON u.id = $1 AND u.balance > u.held \
                     WHERE s.ended_us IS NULL AND s.trial_us < $2 ORDER BY s.trial_us, s.id LIMIT $3";
         let rows = self.database.fetch_all(sql(text).bind(ACCOUNT).bind(now_us).bind(CONCURRENT_MAX)).await?;
-        let mut begun = Vec::new();
+        let mut started = Vec::new();
         for row in &rows {
             let text = "UPDATE services SET trial_us = $1 WHERE id = $2 AND trial_us = $3";
             let next = sql(text).bind(self.next_trial_us(now_us)?).bind(&*row.text("id")?);
             // Another process might have claimed this trial first.
             if self.database.run(next.bind(row.unsigned("trial_us")?)).await? > 0 {
-                begun.push(self.run_trial(row));
+                started.push(self.run_trial(row));
             }
         }
-        join_all(begun).await.into_iter().collect()
+        join_all(started).await.into_iter().collect()
     }
 
     async fn run_trial(&self, row: &Row) -> Result<(), ApiError> {
         let now_us = wall_us();
-        let offered = read_offer(row, self.config.commission_percent())?;
+        let offer = read_offer(row, self.config.commission_percent())?;
         let text = "SELECT * FROM services WHERE endpoint = $1 AND model = $2 AND user_id <> $3 AND ended_us IS NULL ORDER BY id LIMIT 1";
-        let reference = sql(text).bind(&*row.text("reference")?).bind(&*offered.model).bind(&*offered.supplier);
+        let reference = sql(text).bind(&*row.text("reference")?).bind(&*offer.model).bind(&*offer.supplier);
         let reference = self
             .database
             .fetch_optional(reference)
@@ -120,34 +120,38 @@ impl Market {
             .as_ref()
             .map(|row| self::read_offer(row, self.config.commission_percent()))
             .transpose()?;
-        let question = trial_request(&offered.model, u64::from_le_bytes(random()?)).to_string();
-        let asked_us = boot_us();
-        let Some(answer) = self.send_trial(&offered, &question).await? else { return Ok(()) };
-        let latency_ms = boot_us().saturating_sub(asked_us) / 1_000;
-        let compared = match (&answer, &reference) {
-            (Some(answer), Some(reference)) => {
-                self.send_trial(reference, &question).await?.flatten().map(|expected| (answer, expected))
+        let request_body = trial_request(&offer.model, u64::from_le_bytes(random()?)).to_string();
+        let sent_us = boot_us();
+        let Some(response) = self.send_trial(&offer, &request_body).await? else { return Ok(()) };
+        let latency_ms = boot_us().saturating_sub(sent_us) / 1_000;
+        let compared = match (&response, &reference) {
+            (Some(response), Some(reference)) => {
+                self.send_trial(reference, &request_body).await?.flatten().map(|expected| (response, expected))
             }
             _ => None,
         };
-        let is_same = compared.as_ref().is_some_and(|(answer, expected)| answer.tools == expected.tools);
-        let [own, expected] =
-            compared.as_ref().map_or_else(Default::default, |(answer, expected)| [answer.tokens, expected.tokens]);
+        let is_same = compared.as_ref().is_some_and(|(response, expected)| response.tools == expected.tools);
+        let [actual, expected] =
+            compared.as_ref().map_or_else(Default::default, |(response, expected)| [response.tokens, expected.tokens]);
         let text = "INSERT INTO trials VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
-        let trial = sql(text).bind(&*offered.supplier).bind(&*offered.endpoint).bind(&*offered.model).bind(now_us);
-        let trial = trial.bind(u64::from(answer.is_some())).bind(latency_ms);
+        let trial = sql(text).bind(&*offer.supplier).bind(&*offer.endpoint).bind(&*offer.model).bind(now_us);
+        let trial = trial.bind(u64::from(response.is_some())).bind(latency_ms);
         let trial = trial.bind(u64::from(compared.is_some())).bind(u64::from(is_same));
-        let trial = trial.bind(own.prompt).bind(own.completion).bind(expected.prompt).bind(expected.completion);
-        let mut change = self.database.begin().await?;
-        change.run(trial).await?;
-        let of = [&*offered.supplier, &offered.endpoint, &offered.model, &row.text("region")?];
-        health::recompute(&mut change, of, self.database.is_server()).await?;
-        Ok(change.commit().await?)
+        let trial = trial.bind(actual.prompt).bind(actual.completion).bind(expected.prompt).bind(expected.completion);
+        let mut tx = self.database.begin().await?;
+        tx.run(trial).await?;
+        let offer_key = [&*offer.supplier, &offer.endpoint, &offer.model, &row.text("region")?];
+        health::recompute(&mut tx, offer_key, self.database.is_server()).await?;
+        Ok(tx.commit().await?)
     }
 
     /// Sends one trial request and pays for it. Returns `None` if the funds are insufficient, and `Some(None)` if there
     /// was no usable response.
-    async fn send_trial(&self, of: &AvailableOffer, question: &str) -> Result<Option<Option<TrialResponse>>, ApiError> {
+    async fn send_trial(
+        &self,
+        offer: &AvailableOffer,
+        request_body: &str,
+    ) -> Result<Option<Option<TrialResponse>>, ApiError> {
         let signing = &self.trials;
         let now_us = wall_us();
         let key = signing.public_key();
@@ -160,37 +164,38 @@ impl Market {
             settled: 0,
         };
         let size = PassSize { nano_usd: self.config.pass_nano_usd(), may_be_less: false };
-        let mut change = self.database.begin().await?;
-        let pass = passes::renew(&mut change, &buyer, &key, of, size, now_us).await?;
-        change.commit().await?;
+        let mut tx = self.database.begin().await?;
+        let pass = passes::renew(&mut tx, &buyer, &key, offer, size, now_us).await?;
+        tx.commit().await?;
         let Some((pass, _)) = pass else { return Ok(None) };
         let id = crate::app::new_id()?;
         let at_s = now_us / 1_000_000;
-        let body = hex::encode(Sha256::digest(question));
-        let said = Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.sign(&self.signing), signing);
+        let body = hex::encode(Sha256::digest(request_body));
+        let signed_headers =
+            Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.sign(&self.signing), signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
-        let headers: HeaderMap = said.into_iter().filter_map(header).collect();
-        let url = format!("{}/v1/chat/completions", of.endpoint);
-        let sent = self.suppliers.post(&url, headers, question.to_owned().into(), RESPONSE_TIMEOUT).await;
-        let answer = match sent {
+        let headers: HeaderMap = signed_headers.into_iter().filter_map(header).collect();
+        let url = format!("{}/v1/chat/completions", offer.endpoint);
+        let sent = self.suppliers.post(&url, headers, request_body.to_owned().into(), RESPONSE_TIMEOUT).await;
+        let response = match sent {
             Ok((status, bytes)) if status.is_success() => TrialResponse::read(&bytes),
             Ok((status, _)) => {
-                tracing::info!(endpoint = of.endpoint, %status, "a trial request to a supplier failed");
+                tracing::info!(endpoint = offer.endpoint, %status, "a trial request to a supplier failed");
                 None
             }
             Err(cause) => {
                 tracing::info!(
-                    endpoint = of.endpoint,
+                    endpoint = offer.endpoint,
                     cause = cause.to_string(),
                     "a trial request to a supplier failed"
                 );
                 None
             }
         };
-        if let Some(answer) = &answer {
-            record_all(self, &buyer, vec![UsageReport::for_buyer(signing, (&id, &pass.id), answer.tokens)]).await?;
+        if let Some(response) = &response {
+            record_all(self, &buyer, vec![UsageReport::for_buyer(signing, (&id, &pass.id), response.tokens)]).await?;
         }
-        Ok(Some(answer))
+        Ok(Some(response))
     }
 }
 

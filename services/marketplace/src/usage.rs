@@ -79,8 +79,8 @@ impl UsageReport {
     }
 
     fn is_requested_by(&self, buyer: &PublicKey) -> bool {
-        let asking = self.asked.as_ref();
-        asking.is_some_and(|RequestSignature { body, at_s, signature }| {
+        let proof = self.asked.as_ref();
+        proof.is_some_and(|RequestSignature { body, at_s, signature }| {
             let request = Request { pass: &self.pass_id, id: &self.request_id, body, at_s: *at_s };
             request.verify_signature(buyer, signature).is_ok()
         })
@@ -127,12 +127,12 @@ pub(crate) async fn record_all(
 ) -> Result<Vec<Value>, ApiError> {
     // Sort the reports so that concurrent requests lock passes in the same order.
     rows.sort_by(|a, b| (&a.pass_id, &a.request_id).cmp(&(&b.pass_id, &b.request_id)));
-    let mut change = market.database.begin().await?;
+    let mut tx = market.database.begin().await?;
     let now_us = wall_us();
     let mut shown = Vec::new();
-    let mut owed = AccountDeltas::default();
+    let mut deltas = AccountDeltas::default();
     for row in &rows {
-        let state = match record_report(&mut change, account, row, &mut owed, now_us).await? {
+        let state = match record_report(&mut tx, account, row, &mut deltas, now_us).await? {
             Ok(state) => json!({ "request_id": row.request_id, "pass_id": row.pass_id, "state": state }),
             Err(problem) => {
                 json!({ "request_id": row.request_id, "pass_id": row.pass_id, "state": "refused", "problem": problem })
@@ -140,25 +140,25 @@ pub(crate) async fn record_all(
         };
         shown.push(state);
     }
-    owed.pay(&mut change).await?;
-    change.commit().await?;
+    deltas.pay(&mut tx).await?;
+    tx.commit().await?;
     Ok(shown)
 }
 
 /// Records one side's report, and settles the response once both sides have reported. The inner result is the state of
 /// the response, or the reason that the report is invalid.
 async fn record_report(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     account: &Account,
     row: &UsageReport,
-    owed: &mut AccountDeltas,
+    deltas: &mut AccountDeltas,
     now_us: u64,
 ) -> Result<Result<&'static str, &'static str>, ApiError> {
     let tokens = Tokens { prompt: row.prompt_tokens, completion: row.completion_tokens };
     if validate_text("request_id", &row.request_id, 128).is_err() || tokens.prompt.max(tokens.completion) > 1 << 40 {
         return Ok(Err("the request ID or the token counts are invalid"));
     }
-    let Some(pass) = passes::lock(change, &row.pass_id).await? else { return Ok(Err("the pass does not exist")) };
+    let Some(pass) = passes::lock(tx, &row.pass_id).await? else { return Ok(Err("the pass does not exist")) };
     let side = match &*account.id {
         id if id == pass.buyer => "buyer",
         id if id == pass.supplier => "supplier",
@@ -174,7 +174,7 @@ async fn record_report(
     if side == "supplier" && !row.is_requested_by(&pass.key) {
         return Ok(Err("`asked` does not match the request that the buyer signed"));
     }
-    if let Some(state) = trade_state(change, &pass.id, &row.request_id).await? {
+    if let Some(state) = trade_state(tx, &pass.id, &row.request_id).await? {
         return Ok(Ok(state));
     }
     if !pass.is_open {
@@ -184,22 +184,18 @@ async fn record_report(
                 VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (pass_id, request_id, side) DO NOTHING";
     let report =
         sql(text).bind(&*pass.id).bind(&*row.request_id).bind(side).bind(tokens.prompt).bind(tokens.completion);
-    change.run(report.bind(&*row.receipt).bind(now_us).bind(u64::from(row.cut))).await?;
+    tx.run(report.bind(&*row.receipt).bind(now_us).bind(u64::from(row.cut))).await?;
     let text = "SELECT side, prompt_tokens, completion_tokens, is_cut FROM usage_reports WHERE pass_id = $1 AND request_id = $2 ORDER BY side";
-    let reported = change.fetch_all(sql(text).bind(&*pass.id).bind(&*row.request_id)).await?;
+    let reported = tx.fetch_all(sql(text).bind(&*pass.id).bind(&*row.request_id)).await?;
     let [buyer, supplier] = &reported[..] else { return Ok(Ok("waiting")) };
-    let is_cut = buyer.unsigned("is_cut")? + supplier.unsigned("is_cut")? > 0;
+    let is_interrupted = buyer.unsigned("is_cut")? + supplier.unsigned("is_cut")? > 0;
     let tokens = [read_tokens(buyer)?, read_tokens(supplier)?];
-    Ok(Ok(close(change, (&pass, &row.request_id), (tokens, is_cut), owed, now_us).await?))
+    Ok(Ok(close(tx, (&pass, &row.request_id), (tokens, is_interrupted), deltas, now_us).await?))
 }
 
-async fn trade_state(
-    change: &mut DbTransaction,
-    pass: &str,
-    request: &str,
-) -> Result<Option<&'static str>, sqlx::Error> {
+async fn trade_state(tx: &mut DbTransaction, pass: &str, request: &str) -> Result<Option<&'static str>, sqlx::Error> {
     let text = "SELECT state FROM trades WHERE pass_id = $1 AND request_id = $2";
-    let Some(row) = change.fetch_optional(sql(text).bind(pass).bind(request)).await? else { return Ok(None) };
+    let Some(row) = tx.fetch_optional(sql(text).bind(pass).bind(request)).await? else { return Ok(None) };
     let state = row.text("state")?;
     Ok(["paid", "cut", "frozen", "unsigned"].into_iter().find(|known| *known == state))
 }
@@ -210,48 +206,45 @@ fn read_tokens(row: &Row) -> Result<Tokens, sqlx::Error> {
 
 /// Settles a response that both sides have reported.
 async fn close(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     (pass, request): (&IssuedPass, &str),
-    (tokens, is_cut): ([Tokens; 2], bool),
-    owed: &mut AccountDeltas,
+    (tokens, is_interrupted): ([Tokens; 2], bool),
+    deltas: &mut AccountDeltas,
     now_us: u64,
 ) -> Result<&'static str, ApiError> {
-    let (state, cost) = match settle(pass.price, tokens, is_cut, pass.left) {
+    let (state, cost) = match settle(pass.price, tokens, is_interrupted, pass.left) {
         Settlement::Paid(cost) => ("paid", cost),
         Settlement::Cut(cost) => ("cut", cost),
         Settlement::Frozen => ("frozen", 0),
     };
     let shares = pass.price.balance_changes(cost);
     let [buyer, _] = tokens;
-    record(change, pass, request, state, buyer, shares, now_us).await?;
+    record(tx, pass, request, state, buyer, shares, now_us).await?;
     let total = shares.buyer.unsigned_abs();
     if cost > 0 {
-        change
-            .run(
-                sql("UPDATE passes SET spent_nano_usd = spent_nano_usd + $1 WHERE id = $2").bind(total).bind(&*pass.id),
-            )
+        tx.run(sql("UPDATE passes SET spent_nano_usd = spent_nano_usd + $1 WHERE id = $2").bind(total).bind(&*pass.id))
             .await?;
         let entries =
             [(&*pass.buyer, shares.buyer), (&*pass.supplier, shares.supplier), (MARKETPLACE, shares.commission)];
-        post_entries(change, &format!("answer:{}:{request}", pass.id), "answer", &entries, now_us).await?;
+        post_entries(tx, &format!("answer:{}:{request}", pass.id), "answer", &entries, now_us).await?;
     }
     if state != "paid" {
-        separate_if_disputed(change, pass, now_us).await?;
+        separate_if_disputed(tx, pass, now_us).await?;
     }
-    owed.entry(&pass.buyer).add(AccountDelta {
+    deltas.entry(&pass.buyer).add(AccountDelta {
         balance: shares.buyer,
         released: if pass.is_released { 0 } else { -shares.buyer },
         settled: shares.supplier,
         answers: 1,
         unsigned: 0,
     });
-    owed.entry(&pass.supplier).add(AccountDelta { balance: shares.supplier, ..AccountDelta::default() });
+    deltas.entry(&pass.supplier).add(AccountDelta { balance: shares.supplier, ..AccountDelta::default() });
     Ok(state)
 }
 
 /// Stores the outcome of a response in the `trades` table.
 pub(crate) async fn record(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     pass: &IssuedPass,
     request: &str,
     state: &str,
@@ -264,15 +257,15 @@ pub(crate) async fn record(
     let trade =
         sql(text).bind(&*pass.id).bind(request).bind(&*pass.buyer).bind(&*pass.supplier).bind(&*pass.model).bind(state);
     let trade = trade.bind(tokens.prompt).bind(tokens.completion).bind(shares.supplier).bind(shares.commission);
-    change.run(trade.bind(now_us)).await.map(drop)
+    tx.run(trade.bind(now_us)).await.map(drop)
 }
 
 /// Permanently separates the buyer and the supplier of a pass if their reports differ too often.
-async fn separate_if_disputed(change: &mut DbTransaction, pass: &IssuedPass, now_us: u64) -> Result<(), sqlx::Error> {
+async fn separate_if_disputed(tx: &mut DbTransaction, pass: &IssuedPass, now_us: u64) -> Result<(), sqlx::Error> {
     let text = "SELECT state, count(*) AS answers FROM (SELECT state FROM trades WHERE buyer_id = $1 AND supplier_id = $2 \
                 ORDER BY at_us DESC LIMIT 100) lately GROUP BY state";
     let mut is_enough = false;
-    for row in change.fetch_all(sql(text).bind(&*pass.buyer).bind(&*pass.supplier)).await? {
+    for row in tx.fetch_all(sql(text).bind(&*pass.buyer).bind(&*pass.supplier)).await? {
         is_enough |= match &*row.text("state")? {
             "frozen" => row.unsigned("answers")? >= FROZEN_MAX,
             "cut" => row.unsigned("answers")? >= INTERRUPTED_MAX,
@@ -281,7 +274,7 @@ async fn separate_if_disputed(change: &mut DbTransaction, pass: &IssuedPass, now
     }
     if is_enough {
         let text = "INSERT INTO parted (buyer_id, supplier_id, at_us) VALUES ($1, $2, $3) ON CONFLICT (buyer_id, supplier_id) DO NOTHING";
-        change.run(sql(text).bind(&*pass.buyer).bind(&*pass.supplier).bind(now_us)).await?;
+        tx.run(sql(text).bind(&*pass.buyer).bind(&*pass.supplier).bind(now_us)).await?;
     }
     Ok(())
 }
@@ -316,12 +309,12 @@ impl AccountDeltas {
         self.0.entry(account.to_owned()).or_default()
     }
 
-    pub(crate) async fn pay(self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
-        for (account, owing) in self.0 {
+    pub(crate) async fn pay(self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
+        for (account, delta) in self.0 {
             let text = "UPDATE users SET balance = balance + $1, held = held - $2, settled = settled + $3, answers = answers + $4, \
                         unsigned = unsigned + $5 WHERE id = $6";
-            let user = sql(text).bind(owing.balance).bind(owing.released).bind(owing.settled).bind(owing.answers);
-            change.run(user.bind(owing.unsigned).bind(&*account)).await?;
+            let user = sql(text).bind(delta.balance).bind(delta.released).bind(delta.settled).bind(delta.answers);
+            tx.run(user.bind(delta.unsigned).bind(&*account)).await?;
         }
         Ok(())
     }
@@ -383,7 +376,7 @@ async fn pending_reports(market: &Market, account: &Account) -> Result<Vec<Value
 /// Handles `GET /usage/summary`, which returns totals by UTC day, model, buyer and supplier. The admin receives the
 /// totals for all accounts.
 pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let of = match market.caller(&headers).await? {
+    let account_id = match market.caller(&headers).await? {
         Caller::Account(account) => account.id,
         Caller::Admin => String::new(),
     };
@@ -393,9 +386,9 @@ pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) ->
                 CAST(sum(t.cost_nano_usd) AS BIGINT) AS cost, CAST(sum(t.commission_nano_usd) AS BIGINT) AS commission \
                 FROM trades t JOIN users s ON s.id = t.supplier_id JOIN users b ON b.id = t.buyer_id \
                 WHERE $1 = '' OR t.buyer_id = $1 OR t.supplier_id = $1 GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1 DESC, 2, 3, 4, 7 LIMIT 10000";
-    let rows = market.database.fetch_all(sql(text).bind(&*of)).await?;
+    let rows = market.database.fetch_all(sql(text).bind(&*account_id)).await?;
     // Within one company, buyers' names are visible. On a public marketplace, accounts see only the names of suppliers.
-    let shows_buyers = market.config.private || of.is_empty();
+    let shows_buyers = market.config.private || account_id.is_empty();
     let rows = rows.iter().map(|row| {
         let mut shown = json!({
             "day": crate::telemetry::day_name(row.unsigned("day")?), "model": row.text("model")?, "supplier_id": row.text("supplier_id")?,
@@ -403,7 +396,7 @@ pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) ->
             "prompt_tokens": row.unsigned("prompt")?, "completion_tokens": row.unsigned("completion")?,
             "cost_nano_usd": row.unsigned("cost")?, "commission_nano_usd": row.unsigned("commission")?,
         });
-        if shows_buyers || row.text("buyer_id")? == of {
+        if shows_buyers || row.text("buyer_id")? == account_id {
             shown["buyer"] = row.text("buyer")?.into();
         }
         Ok(shown)

@@ -29,14 +29,14 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
     let message = batch["errors"]["data"][0]["message"].as_str().unwrap();
     assert!(message.contains("would cost about $40.") && message.contains("your API key has only $15."), "{message}");
     assert_eq!((&batch["status"], app.upstream.stats().requests), (&json!("failed"), 100));
-    let [answers, errors] = results(&client, &batch).await;
-    assert_eq!((answers.len(), &errors[0]["error"]["code"]), (100, &json!("insufficient_quota")));
+    let [responses, errors] = results(&client, &batch).await;
+    assert_eq!((responses.len(), &errors[0]["error"]["code"]), (100, &json!("insufficient_quota")));
 
     // The worst-case cost of this batch is $130.
     let batch = ended(&client, &create(&client, &lines(130)).await).await;
-    let own = &batch["tokligence"];
+    let extension = &batch["tokligence"];
     assert_eq!(
-        (&batch["status"], &own["cost_nano_usd"], &own["estimate_nano_usd"]),
+        (&batch["status"], &extension["cost_nano_usd"], &extension["estimate_nano_usd"]),
         (&json!("completed"), &json!(1_300 * CENT), &json!(1_300 * CENT))
     );
 }
@@ -44,9 +44,9 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
 #[tokio::test]
 async fn an_exhausted_batch_budget_pauses_it_with_complete_responses_until_raised() {
     let app = priced().await;
-    let made = create_with(&app.client, &lines(60), "24h", &[("x-tokligence-session-budget-usd", "3")]).await;
-    let batch = address(&made);
-    let name = made.json()["id"].as_str().unwrap().to_owned();
+    let created = create_with(&app.client, &lines(60), "24h", &[("x-tokligence-session-budget-usd", "3")]).await;
+    let batch = address(&created);
+    let name = created.json()["id"].as_str().unwrap().to_owned();
     // The batch pauses when the remaining budget cannot cover the maximum output of another line.
     let paused = when(&app.client, &batch, |batch| {
         is_paused(batch) && batch["request_counts"]["completed"].as_u64() >= Some(21)
@@ -90,6 +90,6 @@ async fn an_agent_cannot_bypass_its_session_budget_or_session_count_limit() {
     assert_eq!(ended(&client, &of_run(10).await).await["status"], "completed");
     when(&client, &of_run(10).await, is_paused).await;
     assert_eq!(app.upstream.stats().requests, 11);
-    let refused = create_with(&client, &lines(1), "24h", &[]).await;
-    assert!(refused.status == 402 && refused.json().to_string().contains("sessions_per_day"), "{}", refused.json());
+    let rejected = create_with(&client, &lines(1), "24h", &[]).await;
+    assert!(rejected.status == 402 && rejected.json().to_string().contains("sessions_per_day"), "{}", rejected.json());
 }

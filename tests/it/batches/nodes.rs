@@ -11,7 +11,7 @@ use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply, clock};
 use tokio::time::{Instant, sleep};
 
-/// The model's rate limit, in requests per second. Interactive traffic cycles through the rates in `PEOPLE` (same
+/// The model's rate limit, in requests per second. Interactive traffic cycles through `INTERACTIVE_RATES` (same
 /// unit), and stays at each rate for `PHASE`.
 const LIMIT: u32 = 80;
 const PEOPLE: [u32; 4] = [4, 24, 56, 12];
@@ -86,20 +86,20 @@ impl Drop for People {
 }
 
 /// Kills and restarts a node. Every other call picks the leader.
-async fn kill(cluster: &mut Cluster, people: &People, count: usize) {
+async fn kill(cluster: &mut Cluster, load: &People, count: usize) {
     let leader = cluster.leader().await.unwrap();
     let victim = if count.is_multiple_of(2) { leader } else { leader % 3 + 1 };
     cluster.nodes[victim - 1].kill9().await.unwrap();
     // Keep the node down for a while under load.
     sleep(Duration::from_secs(2)).await;
     cluster.restart(victim).await.unwrap();
-    people.clients.lock().unwrap().clone_from(&cluster.clients);
+    load.clients.lock().unwrap().clone_from(&cluster.clients);
 }
 
 async fn booked(client: &GatewayClient, key: &str) -> u64 {
     let sums = client.admin(Method::GET, "/usage/summary?by=key", None).await.unwrap().1;
-    let own = sums["sums"].as_array().into_iter().flatten().find(|sum| sum["name"] == key);
-    own.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0)
+    let key_totals = sums["sums"].as_array().into_iter().flatten().find(|sum| sum["name"] == key);
+    key_totals.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0)
 }
 
 #[tokio::test]
@@ -111,18 +111,18 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
     let cluster =
         ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(LIMIT)).script(Reply::tokens(5).head_delay(ANSWER));
     let mut cluster = cluster.set("identity.database_url", server.create("batches").unwrap()).start().await.unwrap();
-    let people = People::begin(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
+    let load = People::begin(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
     let mut without = None;
     if whole.is_some() {
         for count in 0..4 {
             sleep(between_kills).await;
-            kill(&mut cluster, &people, count).await;
+            kill(&mut cluster, &load, count).await;
         }
-        without = Some(people.take_waits());
+        without = Some(load.take_waits());
     }
 
     let batch = create(&cluster.clients[0], &lines(count)).await;
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     let mut last_kill = Instant::now();
     let mut kills = 0;
     let mut forecasts = Vec::new();
@@ -131,31 +131,31 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
         if has_ended(&shown) {
             break shown;
         }
-        assert!(clock::elapsed_since(began_us).as_secs() < 60 + count as u64 / 20, "{shown}");
+        assert!(clock::elapsed_since(started_us).as_secs() < 60 + count as u64 / 20, "{shown}");
         if last_kill.elapsed() >= between_kills {
             forecasts.push(shown["tokligence"]["forecast"].clone());
-            kill(&mut cluster, &people, kills).await;
+            kill(&mut cluster, &load, kills).await;
             (last_kill, kills) = (Instant::now(), kills + 1);
         }
         sleep(Duration::from_millis(250)).await;
     };
-    let with = people.take_waits();
-    drop(people);
+    let with = load.take_waits();
+    drop(load);
 
-    let [answers, errors] = results(&cluster.clients[0], &shown).await;
+    let [responses, errors] = results(&cluster.clients[0], &shown).await;
     assert!(kills >= 1 && errors.iter().all(|error| error["error"]["code"] == "request_lost"), "{errors:?}");
     let mut calls: HashMap<String, u64> = HashMap::new();
     served(&cluster.upstream)
         .into_iter()
         .filter(|text| text != "person")
         .for_each(|text| *calls.entry(text).or_default() += 1);
-    let made: u64 = calls.values().sum();
+    let total_calls: u64 = calls.values().sum();
     assert!(calls.values().all(|calls| *calls <= 2), "{:?}", calls.iter().max_by_key(|(_, calls)| **calls));
     // A node can be killed while it retries the lines of the previously killed node, or after it commits a line but
     // before it sends the upstream request.
     let lost_unsent = errors.len().saturating_sub(calls.values().filter(|calls| **calls == 2).count());
     assert!(lost_unsent <= 2 && errors.len() <= LIMIT as usize / 2, "{} were lost twice", errors.len());
-    until(async || booked(&cluster.clients[0], "test").await >= made).await;
+    until(async || booked(&cluster.clients[0], "test").await >= total_calls).await;
 
     // Measure utilization from the batch's first line to the last line that waited for capacity.
     let all = cluster.upstream.calls();
@@ -174,9 +174,9 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
     report(&format!(
         "{count} lines in {seconds:.0} s, {kills} kills: {} answers, {} errors, {} calls made again; {:.1} % of the limit used; people waited \
          {with:?} ms (for capacity, in all; median, 90, 95, 99 %), without the batch {without:?}; {held} of {} forecasts held the end",
-        answers.len(),
+        responses.len(),
         errors.len(),
-        made as usize - calls.len(),
+        total_calls as usize - calls.len(),
         100.0 * used,
         forecasts.len(),
     ));
@@ -261,10 +261,10 @@ async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
         app.restart().await.unwrap();
     }
     app.upstream.open();
-    let [answers, errors] = results(&app.client, &ended(&app.client, &batch).await).await;
+    let [responses, errors] = results(&app.client, &ended(&app.client, &batch).await).await;
     // Four upstream requests were lost. Each line that ended in an error accounts for two of them.
-    assert!(errors.len() <= 2 && answers.len() + errors.len() == 8, "{errors:?}");
-    assert_eq!(app.upstream.stats().requests as usize, 4 + answers.len());
+    assert!(errors.len() <= 2 && responses.len() + errors.len() == 8, "{errors:?}");
+    assert_eq!(app.upstream.stats().requests as usize, 4 + responses.len());
 }
 
 #[tokio::test]

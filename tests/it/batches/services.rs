@@ -51,9 +51,9 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
         let provider = provider(Script::from(answer()).on_body("l110", Reply::status(400))).await;
         let app = before(&provider, dialect).await;
         let batch = ended(&app.client, &create(&app.client, &lines(140)).await).await;
-        let [answers, errors] = results(&app.client, &batch).await;
+        let [responses, errors] = results(&app.client, &batch).await;
         assert_eq!(
-            (&answers[120]["response"]["body"]["object"], errors.len()),
+            (&responses[120]["response"]["body"]["object"], errors.len()),
             (&json!("chat.completion"), 1),
             "{errors:?}"
         );
@@ -63,10 +63,13 @@ async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_
         assert_eq!((&batch["tokligence"]["cost_nano_usd"], provider.upstream.stats().requests), (&json!(cost), 140));
         let rows = usage_rows(&app.client, 140).await;
         assert_eq!(rows.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>(), cost);
-        let why = ["why", answers[120]["response"]["request_id"].as_str().unwrap()];
-        until(async || gateway(&app, &why).await.status.success()).await;
-        let told = said(&gateway(&app, &[&why[..], &["--output", "table"]].concat()).await);
-        assert!(told.contains("The batch API of target \"m\" responded") && told.contains("$5,000.00 input"), "{told}");
+        let why_args = ["why", responses[120]["response"]["request_id"].as_str().unwrap()];
+        until(async || gateway(&app, &why_args).await.status.success()).await;
+        let explanation = said(&gateway(&app, &[&why_args[..], &["--output", "table"]].concat()).await);
+        assert!(
+            explanation.contains("The batch API of target \"m\" responded") && explanation.contains("$5,000.00 input"),
+            "{explanation}"
+        );
         let preview = async || {
             done(&app, &["preview", "pool set m --concurrent 2"]).await["all"]["happened"]["cost_nano_usd"].clone()
         };
@@ -88,7 +91,7 @@ async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite
     let batch = create(&app.client.with_key(&key), &lines(3)).await;
     provider.upstream.wait_in_flight(3).await;
     let quota =
-        async |app: &TestApp, what: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][what].clone();
+        async |app: &TestApp, field: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][field].clone();
     assert_eq!(quota(&app, "pending").await, 300 * CENT);
     assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
     // The provider's batch is recorded in the database just after the provider receives it.
@@ -115,8 +118,8 @@ async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     wait_for_release(&provider, 4).await;
     provider.upstream.open();
     let batch = ended(&app.client, &batch).await;
-    let [answers, errors] = results(&app.client, &batch).await;
-    assert_eq!((answers.len(), &errors[0]["error"]["code"]), (4, &json!("batch_cancelled")));
+    let [responses, errors] = results(&app.client, &batch).await;
+    assert_eq!((responses.len(), &errors[0]["error"]["code"]), (4, &json!("batch_cancelled")));
     assert_eq!(batch["tokligence"]["cost_nano_usd"], 20 * CENT);
 }
 

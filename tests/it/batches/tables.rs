@@ -38,13 +38,17 @@ async fn a_table_in_any_saved_format_gets_its_responses_and_is_charged_once() {
         ["prompt\n\"Größe, bitte\"\nb\n".as_bytes(), b"Reviews of May\r\n\r\nPrompt\r\nGr\xf6\xdfe, bitte\r\n\r\nb\r\n"]
     {
         let folder = with_prompts(content);
-        let ran = run(&app, folder.path(), &[]).await;
-        assert!(ran.status.success() && said(&ran).contains("Wrote responses for 2 of 2 prompts"), "{}", said(&ran));
+        let output = run(&app, folder.path(), &[]).await;
+        assert!(
+            output.status.success() && said(&output).contains("Wrote responses for 2 of 2 prompts"),
+            "{}",
+            said(&output)
+        );
         assert_eq!((answers(folder.path()).as_str(), app.upstream.stats().requests), (expected, 2));
     }
     let folder = with_prompts(b"id;Review Text\n7;a\n8;\n");
-    let ran = run(&app, folder.path(), &[]).await;
-    assert!(ran.status.code() == Some(2) && said(&ran).contains("--column"), "{}", said(&ran));
+    let output = run(&app, folder.path(), &[]).await;
+    assert!(output.status.code() == Some(2) && said(&output).contains("--column"), "{}", said(&output));
     run(&app, folder.path(), &["--column", "Review Text", "--system", "Be short."]).await;
     assert_eq!(answers(folder.path()), "id,review_text,answer,error\n7,a,'=yes,\n8,,,this row has no prompt\n");
     assert_eq!(served(&app.upstream)[2], "Be short.");
@@ -58,9 +62,9 @@ async fn a_run_continues_after_its_terminal_closes_and_after_a_kill() {
     app.upstream.wait_in_flight(2).await;
     first.kill().await.unwrap();
     let mut second = running(&app, folder.path(), &[]).spawn().unwrap();
-    let mut told = tokio::io::BufReader::new(second.stderr.take().unwrap());
-    tokio::io::AsyncBufReadExt::read_line(&mut told, &mut String::new()).await.unwrap();
-    drop((told, second.stdout.take()));
+    let mut stderr = tokio::io::BufReader::new(second.stderr.take().unwrap());
+    tokio::io::AsyncBufReadExt::read_line(&mut stderr, &mut String::new()).await.unwrap();
+    drop((stderr, second.stdout.take()));
     let pid = rustix::process::Pid::from_raw(second.id().unwrap().cast_signed()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
     app.upstream.open();
@@ -75,13 +79,13 @@ async fn a_run_continues_after_its_terminal_closes_and_after_a_kill() {
 async fn rerunning_with_a_higher_budget_after_a_rejection_sends_only_the_remaining_rows() {
     let app = super::budgets::priced().await;
     let folder = with_prompts((0..200).fold("prompt\n".to_owned(), |all, at| format!("{all}p{at}\n")).as_bytes());
-    let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
-    assert!(ran.status.code() == Some(1) && said(&ran).contains("would cost about $20."), "{}", said(&ran));
-    let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
+    let output = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
+    assert!(output.status.code() == Some(1) && said(&output).contains("would cost about $20."), "{}", said(&output));
+    let output = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
     assert!(
-        said(&ran).contains("Wrote responses for 200 of 200 prompts to answers.csv. Total cost: $20.00."),
+        said(&output).contains("Wrote responses for 200 of 200 prompts to answers.csv. Total cost: $20.00."),
         "{}",
-        said(&ran)
+        said(&output)
     );
     assert_eq!(app.upstream.stats().requests, 200);
 }

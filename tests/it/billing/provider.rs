@@ -214,9 +214,9 @@ fn gemini(request: &Value, script: Script, bill: &mut Bill) -> Value {
 fn speech(request: &Value, script: Script, bill: &mut Bill) -> Value {
     let recording =
         request.pointer("/messages/1/content/0/input_audio/data").and_then(Value::as_str).unwrap_or_default();
-    let heard = recording.len() as u64 * 3 / 4 * 32 / 1_000;
-    bill.total = heard * 32_000 + script.output * 64_000;
+    let audio_tokens = recording.len() as u64 * 3 / 4 * 32 / 1_000;
+    bill.total = audio_tokens * 32_000 + script.output * 64_000;
     json!({"choices": [{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": "ok"}}],
-        "usage": {"prompt_tokens": heard, "completion_tokens": script.output,
-            "prompt_tokens_details": {"audio_tokens": heard}, "completion_tokens_details": {"audio_tokens": script.output}}})
+        "usage": {"prompt_tokens": audio_tokens, "completion_tokens": script.output,
+            "prompt_tokens_details": {"audio_tokens": audio_tokens}, "completion_tokens_details": {"audio_tokens": script.output}}})
 }

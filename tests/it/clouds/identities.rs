@@ -20,9 +20,9 @@ async fn ways(clouds: &Clouds, table: &str, cases: &[Case<'_>]) {
         let app = clouds.gateway(&format!("[m]\n{table}\n{more}"), environment).await;
         let reply = ask(&app.client, "m").await;
         assert_eq!(reply.status, 200, "{expected}: {}\n{:#?}", text(&reply), findings(&app).await);
-        let (way, got) = clouds.last();
+        let (auth_method, got) = clouds.last();
         let project = got.path.split_once("/projects/").and_then(|(_, rest)| rest.split('/').next());
-        assert_eq!(format!("{way} {}", project.unwrap_or_default()).trim(), *expected);
+        assert_eq!(format!("{auth_method} {}", project.unwrap_or_default()).trim(), *expected);
         assert!(!app.gateway.log().contains("secret-"), "{expected}: {}", app.gateway.log());
     }
 }
@@ -161,15 +161,15 @@ async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recover
     until(async || are("warning").await).await;
     assert_eq!(statuses().await, [200; 3], "the old tokens hold");
     let doctor = said(&gateway(&app.gateway, &["doctor"]).await).split_whitespace().collect::<Vec<_>>().join(" ");
-    for words in
+    for expected_text in
         ["invalid_grant: the trust was taken back", "AssumeRoleUnauthorizedAccess: the trust", "client_assertion=***"]
     {
-        assert!(doctor.contains(words), "{doctor}");
+        assert!(doctor.contains(expected_text), "{doctor}");
     }
 
     until(async || are("critical").await).await;
-    let refused = ask(&app.client, "aws").await;
-    assert_eq!((refused.status, refused.error_code()), (502, "upstream_identity_unavailable".to_owned()));
+    let rejected = ask(&app.client, "aws").await;
+    assert_eq!((rejected.status, rejected.error_code()), (502, "upstream_identity_unavailable".to_owned()));
     assert_eq!(
         (ask(&app.client, "first").await.status, clouds.last().0),
         (200, String::new()),
@@ -184,7 +184,7 @@ async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recover
     clouds.state().refuses_tokens = false;
     until(async || findings(&app).await.is_empty()).await;
     assert_eq!((statuses().await, clouds.state().unauthorized), ([200; 3], 0), "no token was sent that had ended");
-    assert!(![doctor, tried, text(&refused), app.gateway.log()].concat().contains("secret-"));
+    assert!(![doctor, tried, text(&rejected), app.gateway.log()].concat().contains("secret-"));
 }
 
 #[tokio::test]
@@ -195,8 +195,8 @@ async fn a_rejection_that_echoes_the_token_does_not_leak_it() {
     let given = clouds.state().given.clone();
     for (model, audience) in [("google", "googleapis"), ("azure", "azure"), ("aws", "aws")] {
         let (token, _) = given.iter().find(|(_, given)| given.audience.contains(audience)).unwrap();
-        let refusal = super::mock_server::MockResponse::new(403, json!({ "message": format!("{token} may not") }));
-        clouds.state().script = std::iter::repeat_n(refusal, 20).collect();
+        let rejection = super::mock_server::MockResponse::new(403, json!({ "message": format!("{token} may not") }));
+        clouds.state().script = std::iter::repeat_n(rejection, 20).collect();
         let both =
             [text(&ask(&app.client, model).await), said(&gateway(&app.gateway, &["model", "test", model]).await)];
         assert!(both.iter().all(|said| said.contains("*** may not") && !said.contains("secret-")), "{both:?}");
@@ -241,11 +241,11 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
         &["model", "add", "other", "--auth", "azure", "--url", &url, "--untested"],
         &["target", "set", "claude", "vertex", "--url", &url, "--untested"],
     ] {
-        let ran = gateway(&app.gateway, args).await;
+        let output = gateway(&app.gateway, args).await;
         assert!(
-            ran.status.code() == Some(1) && said(&ran).contains("will not send the machine's cloud credentials"),
+            output.status.code() == Some(1) && said(&output).contains("will not send the machine's cloud credentials"),
             "{}",
-            said(&ran)
+            said(&output)
         );
     }
     assert_eq!(stranger.state().unauthorized, 0);
@@ -261,11 +261,11 @@ async fn a_request_to_any_other_address_is_detected() {
 
     // Requests without TLS bypass the proxy. Such addresses must all be in one file, whose test overrides each address.
     let names = |text: &str| ["//169.254.", "\"169.254.169", "google.internal"].iter().any(|part| text.contains(part));
-    let own = crate::tidy::files(&[".rs"]).into_iter().filter(|(path, _)| {
-        ["crates/serving/engine/src/cloud", "crates/platform/config/src"].iter().any(|of| path.starts_with(of))
+    let sources = crate::tidy::files(&[".rs"]).into_iter().filter(|(path, _)| {
+        ["crates/serving/engine/src/cloud", "crates/platform/config/src"].iter().any(|prefix| path.starts_with(prefix))
     });
     assert_eq!(
-        own.filter(|(_, text)| names(text)).map(|(path, _)| path).collect::<Vec<_>>(),
+        sources.filter(|(_, text)| names(text)).map(|(path, _)| path).collect::<Vec<_>>(),
         ["crates/platform/config/src/cloud_variables.rs"]
     );
 }

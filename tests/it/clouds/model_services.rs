@@ -7,52 +7,52 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-pub(super) fn answer(state: &mut State, got: &Got) -> Option<MockResponse> {
-    let path = got.path.split('?').next()?;
-    let key = |header: &str, value: &str| (got.header(header) == value).then(|| Ok("api_key".to_owned()));
+pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
+    let path = request.path.split('?').next()?;
+    let key = |header: &str, value: &str| (request.header(header) == value).then(|| Ok("api_key".to_owned()));
     // Azure and Bedrock use the same paths, so Azure's paths have the prefix `/azure` here.
-    let way = if path.contains("/projects/") {
-        key("x-goog-api-key", "secret-key").unwrap_or_else(|| bearer(state, got, OF_GOOGLE))
+    let auth_method = if path.contains("/projects/") {
+        key("x-goog-api-key", "secret-key").unwrap_or_else(|| bearer(state, request, OF_GOOGLE))
     } else if path.starts_with("/azure/") {
         let header = if path.contains("/anthropic/") { "x-api-key" } else { "api-key" };
-        key(header, "secret-key").unwrap_or_else(|| bearer(state, got, OF_AZURE))
+        key(header, "secret-key").unwrap_or_else(|| bearer(state, request, OF_AZURE))
     } else if ["/anthropic/v1/", "/openai/v1/", "/model/"].iter().any(|start| path.starts_with(start)) {
-        match key("authorization", "Bearer secret-key").unwrap_or_else(|| signer(state, got, "bedrock")) {
-            Err(why) => {
+        match key("authorization", "Bearer secret-key").unwrap_or_else(|| signer(state, request, "bedrock")) {
+            Err(reason) => {
                 state.unauthorized += 1;
                 return Some(
-                    MockResponse::new(403, json!({ "message": why }))
+                    MockResponse::new(403, json!({ "message": reason }))
                         .with("x-amzn-errortype", "ExpiredTokenException:http://a"),
                 );
             }
-            way => way,
+            auth_method => auth_method,
         }
     } else if path.starts_with("/vendor/") {
-        Ok(got.header("authorization").to_owned())
+        Ok(request.header("authorization").to_owned())
     } else {
         return None;
     };
-    let way = match way {
-        Ok(way) => way,
-        Err(why) => {
+    let auth_method = match auth_method {
+        Ok(auth_method) => auth_method,
+        Err(reason) => {
             state.unauthorized += 1;
             return Some(MockResponse::new(
                 401,
-                json!([{ "error": { "code": 401, "message": why, "status": "UNAUTHENTICATED" } }]),
+                json!([{ "error": { "code": 401, "message": reason, "status": "UNAUTHENTICATED" } }]),
             ));
         }
     };
-    if let Some(why) = refusal(got, path) {
-        return Some(MockResponse::new(400, json!({ "message": why })));
+    if let Some(reason) = refusal(request, path) {
+        return Some(MockResponse::new(400, json!({ "message": reason })));
     }
-    state.served.push((way, got.clone()));
-    state.script.pop_front().or_else(|| hi(got, path))
+    state.served.push((auth_method, request.clone()));
+    state.script.pop_front().or_else(|| hi(request, path))
 }
 
 /// Returns the reason that the cloud rejects a request that the model vendor's own API would accept, if there is a
 /// reason.
-fn refusal(got: &Got, path: &str) -> Option<&'static str> {
-    let body = got.json();
+fn refusal(request: &Got, path: &str) -> Option<&'static str> {
+    let body = request.json();
     let is_invoked = path.starts_with("/model/");
     let version = if is_invoked { "bedrock-2023-05-31" } else { "vertex-2023-10-16" };
     let is_mistral = path.contains("/mistralai/");
@@ -66,11 +66,14 @@ fn refusal(got: &Got, path: &str) -> Option<&'static str> {
             is_in_path && (!body["model"].is_null() || body["anthropic_version"] != version),
             "model, or anthropic_version",
         ),
-        (is_in_path && !got.header("anthropic-version").is_empty(), "the header anthropic-version"),
+        (is_in_path && !request.header("anthropic-version").is_empty(), "the header anthropic-version"),
         (is_invoked && !body["stream"].is_null(), "stream: extra inputs are not permitted"),
-        (path.ends_with("/messages") && got.header("anthropic-version").is_empty(), "anthropic-version is required"),
         (
-            is_strict && format!("{}{}", got.header("anthropic-beta"), body["anthropic_beta"]).contains("unknown"),
+            path.ends_with("/messages") && request.header("anthropic-version").is_empty(),
+            "anthropic-version is required",
+        ),
+        (
+            is_strict && format!("{}{}", request.header("anthropic-beta"), body["anthropic_beta"]).contains("unknown"),
             "invalid beta flag",
         ),
         (
@@ -80,10 +83,10 @@ fn refusal(got: &Got, path: &str) -> Option<&'static str> {
         (has_id, "Unknown name \"id\": Cannot find field"),
     ]
     .into_iter()
-    .find_map(|(is_so, why)| is_so.then_some(why))
+    .find_map(|(applies, reason)| applies.then_some(reason))
 }
 
-fn hi(got: &Got, path: &str) -> Option<MockResponse> {
+fn hi(request: &Got, path: &str) -> Option<MockResponse> {
     let verb = if path.contains("/mistralai/") { "completions" } else { path.rsplit([':', '/']).next()? };
     let (whole, events) = match verb {
         "messages" | "rawPredict" | "streamRawPredict" | "invoke" | "invoke-with-response-stream" => claude_response(),
@@ -95,12 +98,12 @@ fn hi(got: &Got, path: &str) -> Option<MockResponse> {
             (whole.clone(), vec![whole])
         }
         "completions" => {
-            let of = |name: &str| {
+            let completion_with = |name: &str| {
                 let choice =
                     json!({ "index": 0, name: { "role": "assistant", "content": "hi" }, "finish_reason": "stop" });
                 json!({ "id": "c1", "model": "m", "choices": [choice], "usage": { "prompt_tokens": 3, "completion_tokens": 1 } })
             };
-            (of("message"), vec![of("delta")])
+            (completion_with("message"), vec![completion_with("delta")])
         }
         "responses" => {
             let item = json!({ "id": "msg_1", "type": "message", "role": "assistant", "content": [{ "type": "output_text", "text": "hi" }] });
@@ -121,7 +124,7 @@ fn hi(got: &Got, path: &str) -> Option<MockResponse> {
     if verb == "invoke-with-response-stream" {
         return Some(event_stream(events.iter().flat_map(chunk).collect()));
     }
-    if !verb.starts_with("stream") && got.json()["stream"] != true {
+    if !verb.starts_with("stream") && request.json()["stream"] != true {
         return Some(MockResponse::new(200, whole));
     }
     let name = |event: &Value| event["type"].as_str().map(|name| format!("event: {name}\n")).unwrap_or_default();

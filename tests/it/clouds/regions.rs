@@ -37,10 +37,10 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
 
     clouds.state().served.clear();
     for model in ["global", "london", "standard", "unsaid", "global.anthropic.claude-opus-5"] {
-        let refused = ask(&bound, model).await;
+        let rejected = ask(&bound, model).await;
         assert!(
-            refused.error_code() == "region_not_allowed"
-                && text(&refused).contains("restricted to specific regions (eu)"),
+            rejected.error_code() == "region_not_allowed"
+                && text(&rejected).contains("restricted to specific regions (eu)"),
             "{model}"
         );
     }
@@ -67,8 +67,8 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
 
     let explained = done(&app.gateway, &["route", "explain", "claude"]).await;
     assert_eq!([0, 1].map(|at| explained["targets"][at]["computes_in"].clone()), [json!([]), json!(["eu"])]);
-    let wrong = gateway(&app.gateway, &["team", "update", "legal", "--regions", "the eu"]).await;
-    assert!(wrong.status.code() == Some(1) && said(&wrong).contains("regions"), "{}", said(&wrong));
+    let invalid = gateway(&app.gateway, &["team", "update", "legal", "--regions", "the eu"]).await;
+    assert!(invalid.status.code() == Some(1) && said(&invalid).contains("regions"), "{}", said(&invalid));
     done(&app.gateway, &["team", "update", "legal", "--regions", ""]).await;
     until(async || ask(&bound, "global").await.status == 200).await;
 }
@@ -136,8 +136,9 @@ async fn a_request_is_priced_by_its_region_and_profile() {
     let expected = [("anywhere", 20), ("frankfurt", 12), ("global", 10), ("standard", 2), ("vertex", 22), ("zone", 3)];
     assert_eq!(costs().await, expected.map(|(name, usd)| (name.to_owned(), usd)).into());
 
-    let own = ["price", "set", "claude@frankfurt", "--input-usd-per-million", "7", "--output-usd-per-million", "0"];
-    assert_eq!(done(&app.gateway, &own).await.get("notes"), None);
+    let set_price =
+        ["price", "set", "claude@frankfurt", "--input-usd-per-million", "7", "--output-usd-per-million", "0"];
+    assert_eq!(done(&app.gateway, &set_price).await.get("notes"), None);
     assert_eq!(costs().await["frankfurt"], 7);
 }
 

@@ -108,13 +108,13 @@ async fn a_feature_a_cloud_lacks_is_routed_to_another_target_or_rejected_by_name
     assert_eq!((served.status, served.header("x-tokligence-provider")), (200, "vendor"));
 
     let by_url = json!([{ "role": "user", "content": [{ "type": "image_url", "image_url": { "url": "https://a.example/b.png" } }] }]);
-    for (path, body, words) in [
+    for (path, body, expected_text) in [
         ("/v1/messages", message("aws", fetches), "Bedrock, which does not support the `web_fetch` tool"),
         ("/v1/chat/completions", json!({ "model": "aws", "messages": by_url }), "by URL"),
         ("/v1/embeddings", json!({ "model": "google", "input": "hello" }), "does not support embeddings"),
     ] {
-        let refused = post(&app.client, path, &body, &[]).await;
-        assert!(refused.status == 400 && text(&refused).contains(words), "{}", text(&refused));
+        let rejected = post(&app.client, path, &body, &[]).await;
+        assert!(rejected.status == 400 && text(&rejected).contains(expected_text), "{}", text(&rejected));
     }
     assert_eq!(clouds.state().served.len(), 1);
 }
@@ -128,7 +128,7 @@ async fn cloud_errors_reach_clients_in_the_vendor_format() {
     let exhausted = json!([{ "error": { "code": 429, "message": "Quota exceeded", "status": "RESOURCE_EXHAUSTED" } }]);
     let busy = MockResponse::new(429, json!({ "error": { "code": "429", "message": "Slow down" } }))
         .with("retry-after-ms", "200");
-    for (model, said, status, words) in [
+    for (model, response, status, expected_text) in [
         ("bedrock-claude", MockResponse::new(200, unknown), 502, "UnknownOperationException"),
         ("bedrock-claude", MockResponse::new(424, json!({ "message": "The model failed" })), 502, "The model failed"),
         (
@@ -141,13 +141,13 @@ async fn cloud_errors_reach_clients_in_the_vendor_format() {
         ("vertex-claude", MockResponse::new(429, exhausted), 429, "Quota exceeded"),
         ("azure-claude", busy, 429, "Slow down"),
     ] {
-        clouds.state().script = std::iter::repeat_n(said, 10).collect();
+        clouds.state().script = std::iter::repeat_n(response, 10).collect();
         let reply =
             post(&app.client, "/v1/messages", &message(model, json!({})), &[("x-tokligence-timeout-ms", "10000")])
                 .await;
         let error = reply.json();
         assert!(reply.status == status && error["type"] == "error", "{model}: {} {error}", reply.status);
-        assert!(error["error"]["message"].as_str().unwrap().contains(words), "{model}: {error}");
+        assert!(error["error"]["message"].as_str().unwrap().contains(expected_text), "{model}: {error}");
     }
 }
 
@@ -162,13 +162,14 @@ async fn a_binary_stream_that_fails_or_breaks_after_text_ends_with_an_error() {
     );
     let mut changed = chunk(&json!({ "type": "message_stop" }));
     changed[20] ^= 1;
-    for (end, words) in [(&throttled[..], "rate_limit_error"), (&changed, "api_error"), (&throttled[..30], "api_error")]
+    for (end, error_type) in
+        [(&throttled[..], "rate_limit_error"), (&changed, "api_error"), (&throttled[..30], "api_error")]
     {
         clouds.state().script.push_back(event_stream([&begun, end].concat()));
-        let said =
+        let body =
             text(&post(&app.client, "/v1/messages", &message("bedrock-older", json!({ "stream": true })), &[]).await);
-        let (before, error) = said.split_once("event: error").unwrap_or_else(|| panic!("{said}"));
-        assert!(before.contains("\"hi\"") && error.contains(words), "{said}");
+        let (before, error) = body.split_once("event: error").unwrap_or_else(|| panic!("{body}"));
+        assert!(before.contains("\"hi\"") && error.contains(error_type), "{body}");
     }
 }
 

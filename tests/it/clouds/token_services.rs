@@ -19,45 +19,48 @@ pub(super) const POOL: &str =
 /// The outcome of a token request: the method and the audience of the token, or the reason for the rejection.
 type Verdict = Result<(String, String), String>;
 
-pub(super) fn answer(state: &mut State, got: &Got) -> Option<MockResponse> {
-    let path = got.path.split('?').next()?;
-    let is = |name: &str, value: &str| got.header(name) == value;
+pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
+    let path = request.path.split('?').next()?;
+    let is = |name: &str, value: &str| request.header(name) == value;
     let of_imds = is("x-aws-ec2-metadata-token", "secret-of-imds");
-    let way = |is_right: bool, way: &str, audience: &str| match is_right {
-        true => Ok((way.to_owned(), audience.to_owned())),
-        false => Err(format!("not as {way} wants it")),
+    let auth_method = |is_right: bool, auth_method: &str, audience: &str| match is_right {
+        true => Ok((auth_method.to_owned(), audience.to_owned())),
+        false => Err(format!("not as {auth_method} wants it")),
     };
-    let managed = |name: &str| format!("{name}{}", got.field("client_id"));
-    let verdict = match (got.method.as_str(), path) {
+    let managed = |name: &str| format!("{name}{}", request.field("client_id"));
+    let verdict = match (request.method.as_str(), path) {
         ("GET", "/computeMetadata/v1/project/project-id") => return Some(MockResponse::new(200, "of-machine")),
         ("GET", "/computeMetadata/v1/instance/service-accounts/default/token") => {
-            way(is("metadata-flavor", "Google"), "metadata", &got.field("scopes"))
+            auth_method(is("metadata-flavor", "Google"), "metadata", &request.field("scopes"))
         }
-        ("POST", "/token" | "/v1/token") => check_google(state, got),
+        ("POST", "/token" | "/v1/token") => check_google(state, request),
         ("POST", _) if path.ends_with(".iam.gserviceaccount.com:generateAccessToken") => {
-            let own = bearer(state, got, "https://www.googleapis.com/auth/");
-            own.map(|way| (format!("{way}>account"), got.json()["scope"][0].as_str().unwrap_or_default().to_owned()))
+            let own = bearer(state, request, "https://www.googleapis.com/auth/");
+            own.map(|auth_method| {
+                (format!("{auth_method}>account"), request.json()["scope"][0].as_str().unwrap_or_default().to_owned())
+            })
         }
-        ("POST", "/tenant/oauth2/v2.0/token") => check_entra(state, got),
-        ("GET", "/metadata/identity/oauth2/token") => way(
-            is("metadata", "true") && got.field("api-version") == "2018-02-01",
+        ("POST", "/tenant/oauth2/v2.0/token") => check_entra(state, request),
+        ("GET", "/metadata/identity/oauth2/token") => auth_method(
+            is("metadata", "true") && request.field("api-version") == "2018-02-01",
             &managed("metadata"),
-            &got.field("resource"),
+            &request.field("resource"),
         ),
-        ("GET", "/msi/token") => way(is("x-identity-header", "secret-header"), &managed("app"), &got.field("resource")),
+        ("GET", "/msi/token") => {
+            auth_method(is("x-identity-header", "secret-header"), &managed("app"), &request.field("resource"))
+        }
         ("PUT", "/latest/api/token") if is("x-aws-ec2-metadata-token-ttl-seconds", "21600") => {
             return Some(MockResponse::new(200, "secret-of-imds"));
         }
         ("GET", "/latest/meta-data/iam/security-credentials/") if of_imds => {
             return Some(MockResponse::new(200, "gw-role"));
         }
-        ("GET", "/latest/meta-data/iam/security-credentials/gw-role") => way(of_imds, "metadata", "aws"),
-        ("GET", "/v1/credentials") => way(is("authorization", &state.pod_token), "container", "aws"),
-        ("POST", "/") if got.field("Action") == "AssumeRole" => {
-            signer(state, got, "sts").map(|way| (format!("{way}>role{}", got.field("ExternalId")), "aws".to_owned()))
-        }
-        ("POST", "/") => way(
-            got.field("WebIdentityToken") == state.pod_token && got.field("RoleArn").starts_with("arn:"),
+        ("GET", "/latest/meta-data/iam/security-credentials/gw-role") => auth_method(of_imds, "metadata", "aws"),
+        ("GET", "/v1/credentials") => auth_method(is("authorization", &state.pod_token), "container", "aws"),
+        ("POST", "/") if request.field("Action") == "AssumeRole" => signer(state, request, "sts")
+            .map(|auth_method| (format!("{auth_method}>role{}", request.field("ExternalId")), "aws".to_owned())),
+        ("POST", "/") => auth_method(
+            request.field("WebIdentityToken") == state.pod_token && request.field("RoleArn").starts_with("arn:"),
             "pod",
             "aws",
         ),
@@ -66,29 +69,29 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<MockResponse> {
     let verdict = verdict
         .and_then(|good| if state.refuses_tokens { Err("the trust was taken back".to_owned()) } else { Ok(good) });
     Some(match verdict {
-        Ok((way, audience)) => give(state, path, way, audience),
+        Ok((auth_method, audience)) => give(state, path, auth_method, audience),
         // Some services echo the request in their error response.
-        Err(why) if path == "/" => MockResponse::new(
+        Err(reason) if path == "/" => MockResponse::new(
             403,
-            format!("<Error><Code>AccessDenied</Code><Message>{why}: {}</Message></Error>", got.body),
+            format!("<Error><Code>AccessDenied</Code><Message>{reason}: {}</Message></Error>", request.body),
         ),
-        Err(why) if path.starts_with("/latest/") => {
-            MockResponse::new(200, json!({ "Code": "AssumeRoleUnauthorizedAccess", "Message": why }))
+        Err(reason) if path.starts_with("/latest/") => {
+            MockResponse::new(200, json!({ "Code": "AssumeRoleUnauthorizedAccess", "Message": reason }))
         }
-        Err(why) => MockResponse::new(
+        Err(reason) => MockResponse::new(
             400,
-            json!({ "error": "invalid_grant", "error_description": format!("{why}: {}", got.body) }),
+            json!({ "error": "invalid_grant", "error_description": format!("{reason}: {}", request.body) }),
         ),
     })
 }
 
-fn give(state: &mut State, path: &str, way: String, audience: String) -> MockResponse {
+fn give(state: &mut State, path: &str, auth_method: String, audience: String) -> MockResponse {
     let token = format!("secret-token-{}-{}", state.given.len(), wall_us());
     let life = state.life_s;
     let is_aws = audience == "aws";
     let end_s = wall_us().div_ceil(1_000_000) + life;
     // Services that report the lifetime in seconds count it from the time of their response.
-    state.given.insert(token.clone(), IssuedToken { way, audience, ends_us: end_s * 1_000_000 });
+    state.given.insert(token.clone(), IssuedToken { way: auth_method, audience, ends_us: end_s * 1_000_000 });
     let end = jiff::Timestamp::from_second(end_s.try_into().unwrap()).unwrap().to_string();
     let body = match path {
         "/" => format!(
@@ -105,38 +108,39 @@ fn give(state: &mut State, path: &str, way: String, audience: String) -> MockRes
     MockResponse::new(200, body.as_str().map_or_else(|| body.to_string(), str::to_owned))
 }
 
-fn check_google(state: &State, got: &Got) -> Verdict {
-    match got.field("grant_type").as_str() {
+fn check_google(state: &State, request: &Got) -> Verdict {
+    match request.field("grant_type").as_str() {
         "urn:ietf:params:oauth:grant-type:jwt-bearer" => {
-            let claims = verified(state, &got.field("assertion"), "https://oauth2.googleapis.com/token")?;
+            let claims = verified(state, &request.field("assertion"), "https://oauth2.googleapis.com/token")?;
             Ok(("key".to_owned(), claims["scope"].as_str().unwrap_or_default().to_owned()))
         }
         "urn:ietf:params:oauth:grant-type:token-exchange"
-            if got.field("subject_token") == state.pod_token && got.field("audience") == POOL =>
+            if request.field("subject_token") == state.pod_token && request.field("audience") == POOL =>
         {
-            Ok(("pod".to_owned(), got.field("scope")))
+            Ok(("pod".to_owned(), request.field("scope")))
         }
-        "refresh_token" if got.field("refresh_token") == "secret-refresh" => {
+        "refresh_token" if request.field("refresh_token") == "secret-refresh" => {
             Ok(("person".to_owned(), OF_GOOGLE.to_owned()))
         }
         _ => Err("no such grant".to_owned()),
     }
 }
 
-fn check_entra(state: &State, got: &Got) -> Verdict {
-    let assertion = got.field("client_assertion");
-    let here = format!("http://{}{}", got.header("host"), got.path);
-    let is_asserted = got.field("client_assertion_type") == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
-    let way = match () {
-        () if got.field("grant_type") != "client_credentials" || got.field("client_id") != "app" => {
+fn check_entra(state: &State, request: &Got) -> Verdict {
+    let assertion = request.field("client_assertion");
+    let here = format!("http://{}{}", request.header("host"), request.path);
+    let is_asserted =
+        request.field("client_assertion_type") == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+    let auth_method = match () {
+        () if request.field("grant_type") != "client_credentials" || request.field("client_id") != "app" => {
             return Err("no such client".into());
         }
-        () if got.field("client_secret") == "secret-of-app" => "secret",
+        () if request.field("client_secret") == "secret-of-app" => "secret",
         () if is_asserted && assertion == state.pod_token => "pod",
         () if is_asserted => verified(state, &assertion, &here).map(|_| "certificate")?,
         () => return Err("no credentials".to_owned()),
     };
-    Ok((way.to_owned(), got.field("scope").strip_suffix("/.default").ok_or("no scope")?.to_owned()))
+    Ok((auth_method.to_owned(), request.field("scope").strip_suffix("/.default").ok_or("no scope")?.to_owned()))
 }
 
 /// Returns the claims of a token after verifying that the stored key signed it for `audience`.
@@ -163,8 +167,8 @@ fn given(state: &State, token: &str, audience: &str) -> Result<String, String> {
 }
 
 /// Returns the method by which the request's bearer token was obtained.
-pub(super) fn bearer(state: &State, got: &Got, audience: &str) -> Result<String, String> {
-    given(state, got.header("authorization").trim_start_matches("Bearer "), audience)
+pub(super) fn bearer(state: &State, request: &Got, audience: &str) -> Result<String, String> {
+    given(state, request.header("authorization").trim_start_matches("Bearer "), audience)
 }
 
 /// Returns the method by which the request's signing keys were obtained. For stored keys, the key's name is the method,
@@ -172,11 +176,11 @@ pub(super) fn bearer(state: &State, got: &Got, audience: &str) -> Result<String,
 pub(super) fn signer(state: &State, got: &Got, service: &str) -> Result<String, String> {
     let part = |name: &str| got.header("authorization").split([' ', ',']).find_map(|part| part.strip_prefix(name));
     let (Some((id, scope)), Some(names)) =
-        (part("Credential=").and_then(|said| said.split_once('/')), part("SignedHeaders="))
+        (part("Credential=").and_then(|credential| credential.split_once('/')), part("SignedHeaders="))
     else {
         return Err("not signed".to_owned());
     };
-    let (way, secret) = match got.header("x-amz-security-token") {
+    let (auth_method, secret) = match got.header("x-amz-security-token") {
         "" => (id.to_owned(), format!("secret-{id}")),
         session => (given(state, session, "aws")?, format!("{session}-key")),
     };
@@ -191,5 +195,9 @@ pub(super) fn signer(state: &State, got: &Got, service: &str) -> Result<String, 
     let is_right = part("Signature=") == Some(&signature)
         && names.contains("host")
         && scope.ends_with(&format!("/{service}/aws4_request"));
-    if is_right { Ok(way) } else { Err(format!("the signature does not match; the canonical request is {request}")) }
+    if is_right {
+        Ok(auth_method)
+    } else {
+        Err(format!("the signature does not match; the canonical request is {request}"))
+    }
 }

@@ -66,14 +66,14 @@ fn events(all: &[Value], end: &str) -> Response {
 
 async fn answer(State(provider): State<Provider>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
-    let asked = read(request).await;
-    provider.got.lock().unwrap().push((path.clone(), asked.clone()));
-    if asked["model"] == "down" {
+    let body = read(request).await;
+    provider.got.lock().unwrap().push((path.clone(), body.clone()));
+    if body["model"] == "down" {
         return (axum::http::StatusCode::SERVICE_UNAVAILABLE, "{}").into_response();
     }
-    let is_stream = asked["stream"] == true || asked["stream"] == "true";
-    let said = asked["prompt"].as_str().unwrap_or("hello");
-    let (first, second) = said.split_at(said.len().saturating_sub(6));
+    let is_stream = body["stream"] == true || body["stream"] == "true";
+    let prompt = body["prompt"].as_str().unwrap_or("hello");
+    let (first, second) = prompt.split_at(prompt.len().saturating_sub(6));
     let tokens = json!({"prompt_tokens": 5, "completion_tokens": 2, "total_tokens": 7});
     let choice = |text: &str, end: Value| json!({"object": "text_completion", "choices": [{"index": 0, "text": text, "finish_reason": end}]});
     let pictured = json!({"input_tokens": 110, "input_tokens_details": {"image_tokens": 100, "text_tokens": 10}, "output_tokens": 272});
@@ -82,26 +82,26 @@ async fn answer(State(provider): State<Provider>, request: Request) -> Response 
             let all = [choice(first, Value::Null), choice(second, Value::Null), choice("", json!("stop")), json!({"choices": [], "usage": tokens})];
             return events(&all, "data: [DONE]\n\n");
         }
-        "/v1/completions" => json!({"choices": [{"index": 0, "text": said, "finish_reason": "stop"}], "usage": tokens}),
+        "/v1/completions" => json!({"choices": [{"index": 0, "text": prompt, "finish_reason": "stop"}], "usage": tokens}),
         "/v1/images/generations" if is_stream => {
             let done = json!({"type": "image_generation.completed", "b64_json": "AAAA", "usage": pictured});
             return events(&[json!({"type": "image_generation.partial_image", "b64_json": "AA"}), done], "");
         }
-        "/v1/images/generations" => json!({"data": vec![json!({"b64_json": "AAAA", "revised_prompt": said}); asked["n"].as_u64().unwrap_or(1) as usize]}),
+        "/v1/images/generations" => json!({"data": vec![json!({"b64_json": "AAAA", "revised_prompt": prompt}); body["n"].as_u64().unwrap_or(1) as usize]}),
         "/v1/images/edits" | "/v1/images/variations" => json!({"data": [{"b64_json": "AAAA"}], "usage": pictured}),
         "/v1/audio/speech" => return ([("content-type", "audio/mpeg")], Bytes::from(vec![0xff; 300_000])).into_response(),
         "/v1/audio/transcriptions" if is_stream => {
             let delta = |text| json!({"type": "transcript.text.delta", "delta": text});
-            return events(&[delta(first), delta(second), json!({"type": "transcript.text.done", "text": said})], "");
+            return events(&[delta(first), delta(second), json!({"type": "transcript.text.done", "text": prompt})], "");
         }
-        "/v1/audio/transcriptions" if asked["response_format"] == "text" => return said.to_owned().into_response(),
-        "/v1/audio/transcriptions" if asked["language"] == "en" => json!({"text": said, "usage": {"type": "duration", "seconds": 3}}),
-        "/v1/audio/transcriptions" | "/v1/audio/translations" => json!({"text": said}),
-        "/v1/rerank" if asked["model"] == "cohere" => json!({"results": [], "meta": {"billed_units": {"search_units": 2}}}),
+        "/v1/audio/transcriptions" if body["response_format"] == "text" => return prompt.to_owned().into_response(),
+        "/v1/audio/transcriptions" if body["language"] == "en" => json!({"text": prompt, "usage": {"type": "duration", "seconds": 3}}),
+        "/v1/audio/transcriptions" | "/v1/audio/translations" => json!({"text": prompt}),
+        "/v1/rerank" if body["model"] == "cohere" => json!({"results": [], "meta": {"billed_units": {"search_units": 2}}}),
         "/v1/rerank" | "/v1/score" | "/classify" | "/pooling" => json!({"results": [], "usage": {"total_tokens": 9}}),
         "/v1/ocr" => json!({"pages": [], "usage_info": {"pages_processed": 4}}),
         "/v1/moderations" | "/tokenize" | "/detokenize" => json!({"results": []}),
-        "/v1/embeddings" if asked["model"] == "tokens" => json!({"data": [{"embedding": [0.5]}], "usage": {"prompt_tokens": 5}}),
+        "/v1/embeddings" if body["model"] == "tokens" => json!({"data": [{"embedding": [0.5]}], "usage": {"prompt_tokens": 5}}),
         _ => return (axum::http::StatusCode::NOT_FOUND, "{}").into_response(),
     })
     .into_response()

@@ -20,10 +20,10 @@ async fn name_detection_runs_only_where_it_is_enabled() {
     done(&app.gateway, &["team", "create", "--name", "clinic"]).await;
     let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
     let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", other.url()]).await;
-    for words in
+    for expected_text in
         ["names: disabled, monitor for team clinic", "Start `tokligence-names`", "more than 150,000 new characters"]
     {
-        assert!(said(&set).contains(words), "{}", said(&set));
+        assert!(said(&set).contains(expected_text), "{}", said(&set));
     }
     done(&app.gateway, &["firewall", "set", "all", "redact"]).await;
     done(&app.gateway, &["firewall", "set", "all", "redact", "--team", "clinic"]).await;
@@ -38,7 +38,7 @@ async fn cloud_guardrails_are_configured_by_name_and_errors_are_reported() {
     // The rules are disabled, so no external service is called.
     let set =
         async |args: &[&str]| gateway(&app.gateway, &[&["firewall", "set", "guard", "disabled"], args].concat()).await;
-    for (args, words) in [
+    for (args, expected_text) in [
         (&["--bedrock-guardrail", "abc123"][..], "by its ARN"),
         (&["--bedrock-guardrail", arn, "--guardrail-version", "../1"], "a number or DRAFT"),
         (&["--openai-moderation"], "env:OPENAI_API_KEY"),
@@ -49,8 +49,8 @@ async fn cloud_guardrails_are_configured_by_name_and_errors_are_reported() {
         (&["--prompt-shields", "https://a.example", "--names"], "Create a separate guardrail for each"),
         (&["--names", "--entity", "PERSONS"], "chosen from PERSON, LOCATION"),
     ] {
-        let ran = set(args).await;
-        assert!(!ran.status.success() && said(&ran).contains(words), "{args:?}: {}", said(&ran));
+        let output = set(args).await;
+        assert!(!output.status.success() && said(&output).contains(expected_text), "{args:?}: {}", said(&output));
     }
     for (args, kind, url) in [
         (&["--bedrock-guardrail", arn][..], "bedrock_guardrail", "https://bedrock-runtime.eu-central-1.amazonaws.com"),

@@ -56,9 +56,9 @@ fn invalid(param: &'static str) -> super::Expect {
 }
 
 /// Returns the cases that test the content of the body.
-pub(crate) fn bodies(wire: &Wire) -> Vec<Case> {
-    let post = |name, body: &[u8], expect| case(name, wire.post(body), expect);
-    let chat = |name, members: &str, expect| case(name, wire.chat(members), expect);
+pub(crate) fn bodies(factory: &Wire) -> Vec<Case> {
+    let post = |name, body: &[u8], expect| case(name, factory.post(body), expect);
+    let chat = |name, members: &str, expect| case(name, factory.chat(members), expect);
     let model = |name, model: &str, expect| post(name, format!(r#"{{"model":{model},{MESSAGES}}}"#).as_bytes(), expect);
     let unknown = || Openai(404, "model_not_found", "model");
     let deep = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
@@ -132,8 +132,8 @@ pub(crate) fn bodies(wire: &Wire) -> Vec<Case> {
 }
 
 /// Returns the cases that test the body's framing and transfer speed.
-pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
-    let framed = |name, headers: &[&str], body: &[u8], expect| case(name, wire.raw(CHAT, headers, body), expect);
+pub(crate) fn framing(factory: &Wire) -> Vec<Case> {
+    let framed = |name, headers: &[&str], body: &[u8], expect| case(name, factory.raw(CHAT, headers, body), expect);
     let too_large = || Openai(413, "request_too_large", "");
     let late = || Openai(408, "request_timeout", "");
     let chunk = |body: &str| format!("{:x}\r\n{body}\r\n", body.len());
@@ -145,10 +145,10 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
         framed("50 MB, if it may", &["Content-Length: 52428800", "Expect: 100-continue"], b"", too_large()),
         sent(
             "50 MB that come",
-            SendMode::Pour(wire.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
+            SendMode::Pour(factory.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
             too_large(),
         ),
-        sent("50 MB in chunks", SendMode::Pour(wire.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
+        sent("50 MB in chunks", SendMode::Pour(factory.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
         framed("a length of 2^64 and more", &["Content-Length: 99999999999999999999"], b"", Bare(400)),
         framed("a length below zero", &["Content-Length: -1"], b"", Bare(400)),
         framed("a length that is no number", &["Content-Length: ten"], b"", Bare(400)),
@@ -164,11 +164,11 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
         framed("a chunk of no size", &[chunked], b"zz\r\n{}\r\n0\r\n\r\n", Openai(400, "", "")),
         framed("a chunk of 2^64", &[chunked], b"ffffffffffffffffff\r\n{}", Openai(400, "", "")),
         framed("a chunk that is longer than it says", &[chunked], b"2\r\n{}{}{}\r\n0\r\n\r\n", Openai(400, "", "")),
-        sent("a body that stops", SendMode::Bytes(wire.raw(CHAT, &["Content-Length: 1000"], b"{\"model\"")), late()),
-        sent("chunks that stop", SendMode::Bytes(wire.raw(CHAT, &[chunked], b"5\r\n{\"mod\r\n")), late()),
-        sent("a body byte by byte", SendMode::Drip(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), late()),
-        sent("a body cut off", SendMode::Closed(wire.raw(CHAT, &["Content-Length: 1000"], b"{")), invalid("")),
-        sent("half closed behind the request", SendMode::Closed(wire.chat("")), ServedOrClosed),
+        sent("a body that stops", SendMode::Bytes(factory.raw(CHAT, &["Content-Length: 1000"], b"{\"model\"")), late()),
+        sent("chunks that stop", SendMode::Bytes(factory.raw(CHAT, &[chunked], b"5\r\n{\"mod\r\n")), late()),
+        sent("a body byte by byte", SendMode::Drip(factory.raw(CHAT, &["Content-Length: 1000"], b"{")), late()),
+        sent("a body cut off", SendMode::Closed(factory.raw(CHAT, &["Content-Length: 1000"], b"{")), invalid("")),
+        sent("half closed behind the request", SendMode::Closed(factory.chat("")), ServedOrClosed),
         framed(
             "a gzip body",
             &["Content-Encoding: gzip", "Content-Length: 20"],
@@ -177,7 +177,7 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
         ),
         case(
             "JSON under the name of text",
-            wire.raw(
+            factory.raw(
                 CHAT,
                 &["Content-Type: text/plain", &format!("Content-Length: {}", good("").len())],
                 good("").as_bytes(),
@@ -194,12 +194,12 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
 }
 
 /// Returns the cases that test the request line and headers.
-pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
+pub(crate) fn heads(factory: &Wire) -> Vec<Case> {
     let bytes = |name, bytes: &[u8], expect| case(name, bytes.to_vec(), expect);
-    let with = |name, header: &str, expect| case(name, wire.post_with(&[header], good("").as_bytes()), expect);
+    let with = |name, header: &str, expect| case(name, factory.post_with(&[header], good("").as_bytes()), expect);
     let line = |name, line: &str, expect| {
         let length = format!("Content-Length: {}", good("").len());
-        case(name, wire.raw(line, &[length.as_str()], good("").as_bytes()), expect)
+        case(name, factory.raw(line, &[length.as_str()], good("").as_bytes()), expect)
     };
     let many: Vec<String> = (0..200).map(|i| format!("X-H{i}: 1")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
@@ -211,12 +211,16 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
     };
     let old = format!(
         "POST /v1/chat/completions HTTP/1.0\r\nAuthorization: Bearer {}\r\nContent-Length: {}\r\n\r\n{}",
-        wire.key,
+        factory.key,
         good("").len(),
         good("")
     );
     vec![
-        case("two hundred headers", wire.post_with(&many, good("").as_bytes()), Openai(431, "headers_too_large", "")),
+        case(
+            "two hundred headers",
+            factory.post_with(&many, good("").as_bytes()),
+            Openai(431, "headers_too_large", ""),
+        ),
         with("a header of 64 KB", &format!("X-Long: {}", "a".repeat(64 << 10)), Openai(431, "headers_too_large", "")),
         pour(
             "a header of 10 MB",
@@ -232,7 +236,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
             100_000,
             Openai(431, "headers_too_large", ""),
         ),
-        case("a path of 70 KB", wire.get(&long_path, &[]), Openai(431, "headers_too_large", "")),
+        case("a path of 70 KB", factory.get(&long_path, &[]), Openai(431, "headers_too_large", "")),
         with("a header without a colon", "X-Header", Bare(400)),
         with("NUL in a header", "X-Header: a\0b", Bare(400)),
         with("a space in a header's name", "X Header: a", Bare(400)),
@@ -264,7 +268,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
         ),
         case(
             "a key without a scheme",
-            without_key(&format!("Authorization: {}\r\n", wire.key)),
+            without_key(&format!("Authorization: {}\r\n", factory.key)),
             Openai(401, "invalid_api_key", ""),
         ),
         case(
@@ -274,7 +278,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
         ),
         case(
             "a key that is nearly right",
-            without_key(&format!("Authorization: Bearer {}x\r\n", wire.key)),
+            without_key(&format!("Authorization: Bearer {}x\r\n", factory.key)),
             Openai(401, "invalid_api_key", ""),
         ),
         case(
@@ -287,7 +291,7 @@ pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
             without_key("Authorization: Bearer tok_\u{fffd}ż\r\n"),
             Openai(401, "invalid_api_key", ""),
         ),
-        case("the key in the address", keyed_address(wire), Openai(401, "invalid_api_key", "")),
+        case("the key in the address", keyed_address(factory), Openai(401, "invalid_api_key", "")),
         with("a priority of words", "X-Tokligence-Priority: soon", invalid("x-tokligence-priority")),
         with("a priority below zero", "X-Tokligence-Priority: -1", invalid("x-tokligence-priority")),
         with("a priority of 32", "X-Tokligence-Priority: 32", invalid("x-tokligence-priority")),
@@ -303,18 +307,18 @@ fn without_key(header: &str) -> Vec<u8> {
     format!("{CHAT}\r\nHost: gateway\r\n{header}Content-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-fn keyed_address(wire: &Wire) -> Vec<u8> {
+fn keyed_address(factory: &Wire) -> Vec<u8> {
     let body = good("");
-    let line = format!("POST /v1/chat/completions?key={} HTTP/1.1", wire.key);
+    let line = format!("POST /v1/chat/completions?key={} HTTP/1.1", factory.key);
     format!("{line}\r\nHost: gateway\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
 /// Returns the cases that test routing.
-pub(crate) fn routes(wire: &Wire) -> Vec<Case> {
-    let get = |name, path: &str, headers: &[&str], expect| case(name, wire.get(path, headers), expect);
+pub(crate) fn routes(factory: &Wire) -> Vec<Case> {
+    let get = |name, path: &str, headers: &[&str], expect| case(name, factory.get(path, headers), expect);
     let unknown = || Openai(404, "unknown_url", "");
     let method = |name, line: &str| {
-        case(name, wire.raw(line, &["Content-Length: 0"], b""), Openai(405, "method_not_supported", ""))
+        case(name, factory.raw(line, &["Content-Length: 0"], b""), Openai(405, "method_not_supported", ""))
     };
     vec![
         get("an unknown route", "/v1/nope", &[], unknown()),

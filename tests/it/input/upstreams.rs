@@ -66,14 +66,14 @@ pub(crate) fn script() -> Script {
     misdeeds().into_iter().fold(start, |script, (name, reply)| script.on_body(&format!("bad: {name}\""), reply))
 }
 
-pub(crate) fn cases(wire: &Wire) -> Vec<Case> {
+pub(crate) fn cases(factory: &Wire) -> Vec<Case> {
     let body = |does: &str, stream: bool| {
         format!(
             r#"{{"model":"m","max_tokens":20,"stream":{stream},"messages":[{{"role":"user","content":"bad: {does}"}}]}}"#
         )
     };
-    let plain = |name, does: &str, expect| case(name, wire.post(body(does, false).as_bytes()), expect);
-    let stream = |name, does: &str, expect| case(name, wire.post(body(does, true).as_bytes()), expect);
+    let plain = |name, does: &str, expect| case(name, factory.post(body(does, false).as_bytes()), expect);
+    let stream = |name, does: &str, expect| case(name, factory.post(body(does, true).as_bytes()), expect);
     let late = || Openai(504, "upstream_timeout", "");
     let broken = || Openai(502, "upstream_broken", "");
     vec![
@@ -100,7 +100,7 @@ pub(crate) fn cases(wire: &Wire) -> Vec<Case> {
         // A request with a longer timeout would wait instead of being rejected.
         case(
             "an upstream of 429",
-            wire.post_with(&["X-Tokligence-Timeout-Ms: 500"], body("too many", false).as_bytes()),
+            factory.post_with(&["X-Tokligence-Timeout-Ms: 500"], body("too many", false).as_bytes()),
             Passed(429, &[("retry-after", "1")]),
         ),
         plain("an upstream of text", "teapot", Passed(418, &[("content-type", "application/json")])),

@@ -57,8 +57,8 @@ async fn follow(guide: &str) -> Result<(), String> {
     shell.args(["-exc", &format!("{curl}\n{script}")]).current_dir(folder.path()).stdin(Stdio::null());
     shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).env("HOME", folder.path());
     shell.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("OPENAI_API_KEY", "provider-key");
-    let ran = tokio::time::timeout(4 * PATIENCE, shell.kill_on_drop(true).output()).await.unwrap().unwrap();
-    if ran.status.success() { Ok(()) } else { Err(format!("{guide} failed:\n{}", said(&ran))) }
+    let output = tokio::time::timeout(4 * PATIENCE, shell.kill_on_drop(true).output()).await.unwrap().unwrap();
+    if output.status.success() { Ok(()) } else { Err(format!("{guide} failed:\n{}", said(&output))) }
 }
 
 #[tokio::test]

@@ -73,20 +73,20 @@ async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
     let burst: Vec<_> =
         (0..24).map(|number| begin(&clients[number % 2], chat_body("m", &number.to_string(), 600), &[])).collect();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
-    let mut most = [0.0_f64; 2];
+    let mut peaks = [0.0_f64; 2];
     while burst.iter().any(|request| !request.is_finished()) {
         for address in &addresses {
-            let answer =
+            let response =
                 http.get(format!("http://{address}/metrics")).bearer_auth("upstream-key").send().await.unwrap();
-            let metrics = support::Metrics::parse(&answer.text().await.unwrap());
+            let metrics = support::Metrics::parse(&response.text().await.unwrap());
             let [running, queued] =
                 ["llamacpp:requests_processing", "llamacpp:requests_deferred"].map(|name| metrics.sum(name, &[]));
-            most = [most[0].max(running), most[1].max(queued)];
+            peaks = [peaks[0].max(running), peaks[1].max(queued)];
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert!(replies(burst).await.iter().all(|reply| reply.status == 200));
-    assert_eq!(most, [2.0, 0.0]);
+    assert_eq!(peaks, [2.0, 0.0]);
 
     // When one engine crashes, only the operator notices.
     engines[0].kill().await.unwrap();

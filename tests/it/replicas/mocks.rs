@@ -42,14 +42,14 @@ impl Drop for Running {
 impl Engine {
     /// Starts an engine that holds back every response.
     pub(super) async fn start() -> Self {
-        let (fails, asked, running, most_running) = Default::default();
+        let (fails, prompts, running, max_running) = Default::default();
         let shared = Arc::new(EngineState {
             is_well: true.into(),
             fails,
             answers: Semaphore::new(0),
-            asked,
+            asked: prompts,
             running,
-            most_running,
+            most_running: max_running,
         });
         let routes = Router::new()
             .route("/health", get(health))
@@ -104,20 +104,21 @@ async fn chat(State(shared): State<Arc<EngineState>>, Json(body): Json<Value>) -
     shared.most_running.fetch_max(shared.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
     let _running = Running(shared.clone());
     shared.answers.acquire().await.unwrap().forget();
-    let said = json!({"role": "assistant", "content": "word"});
+    let message = json!({"role": "assistant", "content": "word"});
     let usage = json!({"prompt_tokens": 5, "completion_tokens": 1});
     if body["stream"] == true {
-        let chunk = json!({"choices": [{"index": 0, "delta": said, "finish_reason": "stop"}], "usage": usage});
+        let chunk = json!({"choices": [{"index": 0, "delta": message, "finish_reason": "stop"}], "usage": usage});
         return ([("content-type", "text/event-stream")], format!("data: {chunk}\n\ndata: [DONE]\n\n")).into_response();
     }
-    Json(json!({"choices": [{"index": 0, "message": said, "finish_reason": "stop"}], "usage": usage})).into_response()
+    Json(json!({"choices": [{"index": 0, "message": message, "finish_reason": "stop"}], "usage": usage}))
+        .into_response()
 }
 
 /// Starts a fake Kubernetes API that returns `items` as the `EndpointSlices` of `models/llama` to callers with `token`.
 pub(super) async fn kubernetes(token: &'static str, items: Arc<Mutex<Value>>) -> (String, JoinHandle<()>) {
     let list = move |uri: Uri, headers: HeaderMap| async move {
         assert_eq!(uri.query(), Some("labelSelector=kubernetes.io%2Fservice-name%3Dllama"));
-        match headers.get("authorization").is_some_and(|said| *said == format!("Bearer {token}")) {
+        match headers.get("authorization").is_some_and(|header| *header == format!("Bearer {token}")) {
             true => Json(json!({"kind": "EndpointSliceList", "items": *items.lock().unwrap()})).into_response(),
             false => StatusCode::FORBIDDEN.into_response(),
         }

@@ -160,19 +160,19 @@ async fn the_last_response_is_capped_to_the_budget_and_the_conversation_ends() {
     let (app, got) = start().await;
     let client = client_with(&app, json!({"name": "caller", "budget_nano_usd": 35_000_000})).await;
     let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();
-    let mut answers = 0;
-    let refusal = loop {
+    let mut responses = 0;
+    let rejection = loop {
         socket.send(json!({"type": "response.create", "event_id": "mine"})).await;
         match socket.until("response.done").await {
-            event if event["type"] == "response.done" => answers += 1,
-            refusal => break refusal,
+            event if event["type"] == "response.done" => responses += 1,
+            rejection => break rejection,
         }
     };
     assert_eq!(
-        (&refusal["error"]["code"], &refusal["error"]["event_id"]),
+        (&rejection["error"]["code"], &rejection["error"]["event_id"]),
         (&json!("insufficient_quota"), &json!("mine"))
     );
-    assert_eq!((answers, socket.next().await["code"].clone()), (2, json!(1008)));
+    assert_eq!((responses, socket.next().await["code"].clone()), (2, json!(1008)));
     let caps: Vec<u64> =
         got.lock().unwrap().iter().filter_map(|event| event["response"]["max_output_tokens"].as_u64()).collect();
     // Each output limit is the remaining budget, minus the cost of the conversation as input, at the price of audio.

@@ -31,62 +31,65 @@ async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
     let is_whole = std::env::var_os("WEEK").is_some();
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut site = Site::start(is_whole).await;
-    let mut wrong = Vec::new();
-    report("| fault | `doctor` says | named after | over after | requests, failed |");
+    let mut problems = Vec::new();
+    report("| fault | diagnosis | diagnosed after | cleared after | requests, failed |");
     for fault in FAULTS
         .iter()
         .filter(|fault| (is_whole || fault.is_quick) && only.split(',').any(|part| fault.name.contains(part)))
     {
         match strike(&mut site, fault).await {
-            Ok(line) => {
-                let (all, failed) = line.requests;
-                let [named, over] = [line.named_after, line.over_after].map(|took| took.as_secs_f64());
-                report(&format!("| {} | {} | {named:.1} s | {over:.1} s | {all}, {failed} |", fault.name, line.said));
+            Ok(outcome) => {
+                let (all, failed) = outcome.requests;
+                let [diagnosed, cleared] = [outcome.named_after, outcome.over_after].map(|took| took.as_secs_f64());
+                report(&format!(
+                    "| {} | {} | {diagnosed:.1} s | {cleared:.1} s | {all}, {failed} |",
+                    fault.name, outcome.said
+                ));
             }
-            Err(why) => {
-                report(&format!("| {} | WRONG: {why} |", fault.name));
-                wrong.push(format!("{}: {why}", fault.name));
+            Err(reason) => {
+                report(&format!("| {} | WRONG: {reason} |", fault.name));
+                problems.push(format!("{}: {reason}", fault.name));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> {
     let before = site.calm().await?;
     let is_new = |finding: &Finding| !before.iter().any(|known| known.is_of(finding));
     let first = site.traffic.begun();
-    let began = clock::boot_us();
+    let started = clock::boot_us();
     (fault.strike)(site).await;
     let (kind, words) = fault.named;
-    let is_it = |finding: &Finding| finding.kind == kind && finding.text().contains(words);
-    let mut said = None;
+    let is_expected = |finding: &Finding| finding.kind == kind && finding.text().contains(words);
+    let mut diagnosis = None;
     let mut last = Vec::new();
-    while said.is_none() && clock::elapsed_since(began) < NAMED_WITHIN {
+    while diagnosis.is_none() && clock::elapsed_since(started) < NAMED_WITHIN {
         last = site.doctor().await.into_iter().filter(is_new).collect();
-        said = last.iter().find(|finding| is_it(finding)).cloned();
+        diagnosis = last.iter().find(|finding| is_expected(finding)).cloned();
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    let named_after = clock::elapsed_since(began);
+    let diagnosed_after = clock::elapsed_since(started);
     let blamed = |found: &[Finding]| {
-        let innocent = |finding: &&Finding| !is_it(finding) && !fault.also.contains(&&*finding.kind);
-        found.iter().find(innocent).map(|finding| format!("blames {}", finding.text()))
+        let is_unrelated = |finding: &&Finding| !is_expected(finding) && !fault.also.contains(&&*finding.kind);
+        found.iter().find(is_unrelated).map(|finding| format!("blames {}", finding.text()))
     };
-    let mut outcome = said.clone().ok_or_else(|| format!("never says {kind} {words}: {last:?}"));
+    let mut outcome = diagnosis.clone().ok_or_else(|| format!("never reported {kind} {words}: {last:?}"));
     let watched = clock::boot_us();
     while clock::elapsed_since(watched) < WATCHED && outcome.is_ok() {
         let now: Vec<Finding> = site.doctor().await.into_iter().filter(is_new).collect();
-        if let Some(why) = blamed(&now) {
-            outcome = Err(why);
+        if let Some(reason) = blamed(&now) {
+            outcome = Err(reason);
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let fixed_us = clock::boot_us();
-    match (&fault.fix, &said) {
+    match (&fault.fix, &diagnosis) {
         (Remedy::By(work), _) => work(site).await,
         (Remedy::Typed(value), Some(finding)) => match command_in(&finding.next, value) {
             Some(words) => site.gateway(&words).await?,
-            None => return Err(format!("names no command: {}", finding.next)),
+            None => return Err(format!("suggests no command: {}", finding.next)),
         },
         (Remedy::Typed(_), None) => {}
     }
@@ -103,11 +106,16 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> 
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     site.stop_asking();
-    let over_after = clock::elapsed_since(fixed_us);
+    let cleared_after = clock::elapsed_since(fixed_us);
     let all = site.traffic.begun() - first;
-    let (failed, why) = site.traffic.failed_since(first).await;
+    let (failed, reason) = site.traffic.failed_since(first).await;
     if failed > fault.may_fail {
-        return Err(format!("{failed} of {all} requests failed: {why:?}"));
+        return Err(format!("{failed} of {all} requests failed: {reason:?}"));
     }
-    Ok(FaultOutcome { said: outcome.what, named_after, over_after, requests: (all, failed) })
+    Ok(FaultOutcome {
+        said: outcome.what,
+        named_after: diagnosed_after,
+        over_after: cleared_after,
+        requests: (all, failed),
+    })
 }

@@ -50,9 +50,9 @@ impl Finding {
 /// Returns the command that a finding suggests, with `values` substituted for its uppercase placeholders.
 pub(super) fn command_in(next: &str, values: &[(&str, &str)]) -> Option<Vec<String>> {
     let (_, rest) = next.split_once("`gateway ")?;
-    let words = rest.split('`').next()?.split(' ');
+    let args = rest.split('`').next()?.split(' ');
     let given = |word: &str| values.iter().find(|(name, _)| *name == word).map_or(word, |(_, value)| value).to_owned();
-    Some(words.map(given).collect())
+    Some(args.map(given).collect())
 }
 
 /// The clients of one model, and their results.
@@ -97,15 +97,15 @@ impl Traffic {
         until_long(async || self.ended.lock().unwrap().range(first..next).count() as u64 == next - first).await;
         let ended = self.ended.lock().unwrap();
         let failed: Vec<&String> = ended.range(first..next).filter_map(|(_, outcome)| outcome.as_ref().err()).collect();
-        (failed.len() as u64, failed.last().map(|why| (*why).clone()))
+        (failed.len() as u64, failed.last().map(|error| (*error).clone()))
     }
 }
 
-/// Waits like [`crate::rig::until`], but long enough for requests that a model delays.
-async fn until_long(is_so: impl AsyncFn() -> bool) {
-    let began = clock::boot_us();
-    while !is_so().await {
-        assert!(clock::elapsed_since(began) < super::OVER_WITHIN, "some requests never end");
+/// Waits like [`crate::rig::wait_until`], but long enough for requests that a model delays.
+async fn until_long(condition: impl AsyncFn() -> bool) {
+    let started = clock::boot_us();
+    while !condition().await {
+        assert!(clock::elapsed_since(started) < super::OVER_WITHIN, "some requests never end");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -117,16 +117,16 @@ impl Drop for Traffic {
 }
 
 async fn asked(client: &GatewayClient) -> Result<(), String> {
-    let mut why = String::new();
+    let mut last_error = String::new();
     for attempt in 0..TRIES {
         match client.chat(&sized("m", "x", 40)).await {
             Ok(reply) if reply.status == 200 => return Ok(()),
-            Ok(reply) => why = format!("{} {}", reply.status, reply.error_code()),
-            Err(error) => why = format!("{error:#}"),
+            Ok(reply) => last_error = format!("{} {}", reply.status, reply.error_code()),
+            Err(error) => last_error = format!("{error:#}"),
         }
         tokio::time::sleep(Duration::from_millis(500) * 2_u32.pow(attempt)).await;
     }
-    Err(why)
+    Err(last_error)
 }
 
 pub(super) struct Site {
@@ -173,32 +173,36 @@ impl Site {
     }
 
     /// Runs `gateway` with the endpoints of all nodes, as an operator would.
-    async fn ran(&self, words: &[String]) -> Output {
+    async fn ran(&self, args: &[String]) -> Output {
         let endpoints: Vec<String> = self.cluster.nodes.iter().map(support::GatewayProcess::base_url).collect();
         let mut command = tokio::process::Command::new(GATEWAY);
-        command.args(words).args(["--endpoint", &endpoints.join(","), "--admin-key", self.client.admin_key(), "--yes"]);
+        command.args(args).args(["--endpoint", &endpoints.join(","), "--admin-key", self.client.admin_key(), "--yes"]);
         command.output().await.unwrap()
     }
 
-    pub(super) async fn gateway(&self, words: &[String]) -> Result<(), String> {
-        let ran = self.ran(words).await;
-        if ran.status.success() { Ok(()) } else { Err(format!("`gateway {}` says {}", words.join(" "), said(&ran))) }
+    pub(super) async fn gateway(&self, args: &[String]) -> Result<(), String> {
+        let output = self.ran(args).await;
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(format!("`gateway {}` failed: {}", args.join(" "), said(&output)))
+        }
     }
 
     pub(super) async fn doctor(&self) -> Vec<Finding> {
-        let ran = self.ran(&["doctor", "--output", "json", "--timeout", "3s"].map(str::to_owned)).await;
-        serde_json::from_slice(&ran.stdout).unwrap_or_default()
+        let output = self.ran(&["doctor", "--output", "json", "--timeout", "3s"].map(str::to_owned)).await;
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
     /// Waits until all remaining findings describe past events, and returns those findings.
     pub(super) async fn calm(&self) -> Result<Vec<Finding>, String> {
-        let began = clock::boot_us();
+        let started = clock::boot_us();
         loop {
             let found = self.doctor().await;
             if found.iter().all(Finding::is_past) {
                 return Ok(found);
             }
-            if clock::elapsed_since(began) > super::OVER_WITHIN {
+            if clock::elapsed_since(started) > super::OVER_WITHIN {
                 return Err(format!("something is wrong before it: {found:?}"));
             }
             tokio::time::sleep(Duration::from_millis(200)).await;

@@ -74,7 +74,7 @@ impl Curve {
             total += u128::from(amount);
             let Some((low, from_us, before)) = floor else { continue };
             let excess = self.scale(total) - refilled - low - self.allowance();
-            if best.is_none_or(|(most, _)| excess > most) {
+            if best.is_none_or(|(max_excess, _)| excess > max_excess) {
                 let worst = WorstInterval { from_us, to_us: at, amount: total - before, excess: self.unscale(excess) };
                 best = Some((excess, worst));
             }

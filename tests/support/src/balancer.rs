@@ -81,10 +81,10 @@ impl Balancer {
     }
 
     /// Waits until a gateway's readiness equals `is_ready`. Returns `false` on timeout.
-    pub async fn wait_readiness(&self, at: usize, is_ready: bool, patience: Duration) -> bool {
-        let began_us = clock::boot_us();
+    pub async fn wait_readiness(&self, at: usize, is_ready: bool, timeout: Duration) -> bool {
+        let started_us = clock::boot_us();
         while self.is_ready(at) != is_ready {
-            if clock::elapsed_since(began_us) > patience {
+            if clock::elapsed_since(started_us) > timeout {
                 return false;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -97,8 +97,8 @@ async fn probe(backends: Arc<[Backend]>, at: usize) {
     let mut ticks = tokio::time::interval(PROBE_INTERVAL);
     loop {
         ticks.tick().await;
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, check_ready(backends[at].address())).await;
-        backends[at].ready.store(matches!(answer, Ok(Ok(true))), Ordering::Release);
+        let response = tokio::time::timeout(PROBE_TIMEOUT, check_ready(backends[at].address())).await;
+        backends[at].ready.store(matches!(response, Ok(Ok(true))), Ordering::Release);
     }
 }
 

@@ -109,10 +109,10 @@ impl TestCa {
     pub fn write_expiring(&self, dir: &Path, node: usize, within: Duration) -> anyhow::Result<CertificateFiles> {
         let ends = Duration::from_micros(crate::clock::wall_us()) + within;
         let ends = OffsetDateTime::from_unix_timestamp(i64::try_from(ends.as_secs())?)?;
-        let mut own = Self::params()?;
-        let mut of_node = CertificateParams::new(vec![format!("node-{node}")])?;
-        (own.not_after, of_node.not_after) = (ends, ends);
-        let (cert, key) = self.sign(of_node)?;
-        CertificateFiles::write(dir, &cert, &key, &own.self_signed(self.issuer.key())?.pem())
+        let mut ca_params = Self::params()?;
+        let mut node_params = CertificateParams::new(vec![format!("node-{node}")])?;
+        (ca_params.not_after, node_params.not_after) = (ends, ends);
+        let (cert, key) = self.sign(node_params)?;
+        CertificateFiles::write(dir, &cert, &key, &ca_params.self_signed(self.issuer.key())?.pem())
     }
 }

@@ -32,7 +32,7 @@ impl GatewayClient {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder().tcp_nodelay(true).no_proxy().pool_max_idle_per_host(4096).build();
         Self {
-            http: http.expect("an HTTP client of plain settings"),
+            http: http.expect("the HTTP client's settings are valid"),
             base_url: base_url.trim_end_matches('/').to_owned(),
             key: key.to_owned(),
             admin_key: admin_key.to_owned(),
@@ -135,7 +135,7 @@ impl GatewayClient {
     /// Returns an error if the request is rejected or the response contains no key.
     pub async fn create_key(&self, fields: &Value) -> anyhow::Result<String> {
         let (status, reply) = self.admin(Method::POST, "/keys", Some(fields)).await?;
-        anyhow::ensure!((200..300).contains(&status), "no key was made: {status} {reply}");
+        anyhow::ensure!((200..300).contains(&status), "cannot create a key: {status} {reply}");
         find_key(&reply).with_context(|| format!("no key in {reply}"))
     }
 
@@ -145,7 +145,7 @@ impl GatewayClient {
     /// Returns an error if the request is rejected.
     pub async fn set_pool(&self, model: &str, limits: &Value) -> anyhow::Result<Value> {
         let (status, reply) = self.admin(Method::PUT, &format!("/pools/{model}"), Some(limits)).await?;
-        anyhow::ensure!((200..300).contains(&status), "the pool was not set: {status} {reply}");
+        anyhow::ensure!((200..300).contains(&status), "cannot set the pool's limits: {status} {reply}");
         Ok(reply)
     }
 
@@ -158,21 +158,22 @@ impl GatewayClient {
         Ok(Metrics::parse(&String::from_utf8_lossy(&reply.body)))
     }
 
-    /// Scrapes the metrics until they satisfy `is_so`.
+    /// Scrapes the metrics until they satisfy `condition`.
     ///
     /// # Errors
-    /// Returns an error if the condition is not met within `patience`.
-    pub async fn metrics_until(&self, patience: Duration, is_so: impl Fn(&Metrics) -> bool) -> anyhow::Result<Metrics> {
+    /// Returns an error if the condition is not met within `timeout`.
+    pub async fn metrics_until(
+        &self,
+        timeout: Duration,
+        condition: impl Fn(&Metrics) -> bool,
+    ) -> anyhow::Result<Metrics> {
         let started_us = clock::boot_us();
         loop {
             let metrics = self.metrics().await?;
-            if is_so(&metrics) {
+            if condition(&metrics) {
                 return Ok(metrics);
             }
-            anyhow::ensure!(
-                clock::elapsed_since(started_us) < patience,
-                "the metrics never came to be so: {metrics:?}"
-            );
+            anyhow::ensure!(clock::elapsed_since(started_us) < timeout, "the metrics never came to be so: {metrics:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -81,10 +81,10 @@ impl ClusterBuilder {
         self
     }
 
-    /// Enables mutual TLS between the nodes, with certificates signed by `authority`.
+    /// Enables mutual TLS between the nodes, with certificates signed by `ca`.
     #[must_use]
-    pub fn mutual_tls(mut self, authority: TestCa) -> Self {
-        self.authority = Some(authority);
+    pub fn mutual_tls(mut self, ca: TestCa) -> Self {
+        self.authority = Some(ca);
         self
     }
 
@@ -175,7 +175,7 @@ impl ClusterBuilder {
             config = config.set(path, value.clone());
         }
         match &self.authority {
-            Some(authority) => Ok(config.certificates(&authority.write(&dir.join(format!("tls{id}")), id)?)),
+            Some(ca) => Ok(config.certificates(&ca.write(&dir.join(format!("tls{id}")), id)?)),
             None => Ok(config),
         }
     }
@@ -258,7 +258,7 @@ impl Cluster {
 }
 
 async fn status(client: &GatewayClient) -> Option<Json> {
-    let asked = client.admin(reqwest::Method::GET, "/cluster", None);
-    let (status, body) = tokio::time::timeout(Duration::from_secs(2), asked).await.ok()?.ok()?;
+    let request = client.admin(reqwest::Method::GET, "/cluster", None);
+    let (status, body) = tokio::time::timeout(Duration::from_secs(2), request).await.ok()?.ok()?;
     (status == 200).then_some(body)
 }

@@ -64,8 +64,8 @@ impl GatewayBuilder {
 
     /// Sets the timeout for the gateway to become ready. The default is 30 seconds.
     #[must_use]
-    pub fn ready_timeout(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn ready_timeout(mut self, timeout: Duration) -> Self {
+        self.patience = timeout;
         self
     }
 
@@ -162,7 +162,7 @@ impl GatewayProcess {
     /// # Errors
     /// Returns an error if the gateway is not running or the platform is not Linux.
     pub fn rss_kb(&self) -> anyhow::Result<u64> {
-        let pid = self.pid().context("the gateway does not run")?;
+        let pid = self.pid().context("the gateway is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
         Ok(line.trim().trim_end_matches("kB").trim().parse()?)
@@ -188,7 +188,7 @@ impl GatewayProcess {
     /// # Errors
     /// Returns an error if the gateway is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
-        let child = self.child.as_mut().context("the gateway does not run")?;
+        let child = self.child.as_mut().context("the gateway is not running")?;
         child.kill().await?;
         self.child = None;
         Ok(())
@@ -221,11 +221,11 @@ impl GatewayProcess {
     /// Waits for the gateway to exit.
     ///
     /// # Errors
-    /// Returns an error if the gateway is not running or does not exit within `patience`.
-    pub async fn wait_exit(&mut self, patience: Duration) -> anyhow::Result<ExitStatus> {
-        let child = self.child.as_mut().context("the gateway does not run")?;
+    /// Returns an error if the gateway is not running or does not exit within `timeout`.
+    pub async fn wait_exit(&mut self, timeout: Duration) -> anyhow::Result<ExitStatus> {
+        let child = self.child.as_mut().context("the gateway is not running")?;
         let status =
-            tokio::time::timeout(patience, child.wait()).await.context("the gateway did not end in time")??;
+            tokio::time::timeout(timeout, child.wait()).await.context("the gateway did not exit in time")??;
         self.child = None;
         Ok(status)
     }
@@ -242,7 +242,7 @@ impl GatewayProcess {
     }
 
     fn signal(&self, signal: rustix::process::Signal) -> anyhow::Result<()> {
-        let pid = self.pid().context("the gateway does not run")?;
+        let pid = self.pid().context("the gateway is not running")?;
         let pid = rustix::process::Pid::from_raw(i32::try_from(pid)?).context("a process id is not zero")?;
         Ok(rustix::process::kill_process(pid, signal)?)
     }
@@ -286,11 +286,11 @@ impl GatewayProcess {
         loop {
             if let Ok(text) = std::fs::read(ready) {
                 let value: Value = serde_json::from_slice(&text).context("ready.json is not JSON")?;
-                return Ok(value["address"].as_str().context("ready.json names no address")?.to_owned());
+                return Ok(value["address"].as_str().context("ready.json contains no address")?.to_owned());
             }
             if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().transpose()).transpose()? {
                 self.child = None;
-                bail!("the gateway ended with {status} before it was ready:\n{}", self.log_tail());
+                bail!("the gateway exited with {status} before it was ready:\n{}", self.log_tail());
             }
             if clock::elapsed_since(started_us) > self.builder.patience {
                 bail!("the gateway was not ready in {:?}:\n{}", self.builder.patience, self.log_tail());

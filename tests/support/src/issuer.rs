@@ -38,7 +38,7 @@ impl OpenIdProvider {
     /// # Errors
     /// Returns an error if the process cannot be killed.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
-        self.process.kill().await.context("the OpenID provider does not end")
+        self.process.kill().await.context("the OpenID provider did not exit")
     }
 
     /// Restarts the provider at the same address with new keys.
@@ -65,8 +65,8 @@ impl OpenIdProvider {
     /// Returns an error if the request to the provider fails.
     pub async fn sign(&self, claims: Value, by: &str) -> anyhow::Result<String> {
         let body = json!({ "claims": claims, "by": by }).to_string();
-        let answer = reqwest::Client::new().post(format!("{}/sign", self.issuer())).body(body).send().await?;
-        Ok(answer.error_for_status()?.text().await?)
+        let response = reqwest::Client::new().post(format!("{}/sign", self.issuer())).body(body).send().await?;
+        Ok(response.error_for_status()?.text().await?)
     }
 }
 
@@ -74,7 +74,7 @@ async fn run(root: &Path, folder: &Path, port: u16) -> anyhow::Result<Child> {
     let mut command = Command::new("node");
     command.arg(root.join("tests/oidc/provider.mjs")).arg(port.to_string()).arg(folder.canonicalize()?);
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-    let output = process.stdout.take().context("it has no output")?;
+    let output = process.stdout.take().context("the OpenID provider has no standard output")?;
     let mut lines = BufReader::new(output).lines();
     while let Some(line) = lines.next_line().await? {
         if line == "ready" {

@@ -42,7 +42,7 @@ async fn serve(args: Args) -> anyhow::Result<()> {
     let script = match &args.script {
         Some(path) => {
             let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-            serde_json::from_slice(&text).with_context(|| format!("{} is no script", path.display()))?
+            serde_json::from_slice(&text).with_context(|| format!("{} is not a valid script", path.display()))?
         }
         None => Script::default(),
     };

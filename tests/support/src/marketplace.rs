@@ -65,7 +65,7 @@ impl MarketplaceProcess {
     /// # Errors
     /// Returns an error if the marketplace is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
-        self.child.take().context("the marketplace does not run")?.kill().await?;
+        self.child.take().context("the marketplace is not running")?.kill().await?;
         Ok(())
     }
 
@@ -90,7 +90,7 @@ impl MarketplaceProcess {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(STARTUP_TIMEOUT, up).await.context("the marketplace does not answer")?;
+        tokio::time::timeout(STARTUP_TIMEOUT, up).await.context("the marketplace did not respond in time")?;
         self.admin_key = std::fs::read_to_string(self.dir.path().join("admin-key"))?;
         Ok(())
     }
@@ -107,11 +107,11 @@ impl MarketplaceProcess {
     pub async fn request(&self, method: &str, path: &str, key: Option<&str>, body: Value) -> anyhow::Result<Value> {
         let request = self.http.request(method.parse()?, format!("http://{}{path}", self.address));
         let request = request.bearer_auth(key.unwrap_or(&self.admin_key));
-        let answer = if body.is_null() { request } else { request.json(&body) }.send().await?;
-        let status = answer.status();
-        let said = answer.text().await?;
-        anyhow::ensure!(status.is_success(), "{method} {path}: {status} {said}");
-        Ok(serde_json::from_str(&said)?)
+        let response = if body.is_null() { request } else { request.json(&body) }.send().await?;
+        let status = response.status();
+        let text = response.text().await?;
+        anyhow::ensure!(status.is_success(), "{method} {path}: {status} {text}");
+        Ok(serde_json::from_str(&text)?)
     }
 
     /// Creates an account and returns its ID and API key.
@@ -120,8 +120,8 @@ impl MarketplaceProcess {
     /// Returns an error if the marketplace rejects the request.
     pub async fn account(&self, name: &str, usd: f64) -> anyhow::Result<[String; 2]> {
         let email = serde_json::json!({ "email": format!("{name}@example.org") });
-        let made = self.request("POST", "/users", None, email).await?;
-        let [id, key] = ["id", "api_key"].map(|field| made[field].as_str().unwrap_or_default().to_owned());
+        let created = self.request("POST", "/users", None, email).await?;
+        let [id, key] = ["id", "api_key"].map(|field| created[field].as_str().unwrap_or_default().to_owned());
         if usd > 0.0 {
             let credit = serde_json::json!({ "user_id": id, "usd": usd, "reference": name });
             self.request("POST", "/admin/credit", None, credit).await?;

@@ -61,7 +61,7 @@ impl PostgresServer {
         let dir = tempfile::tempdir()?;
         if is_root() {
             let status = Command::new("chown").arg(OWNER).arg(dir.path()).status()?;
-            anyhow::ensure!(status.success(), "the folder cannot be given to {OWNER}");
+            anyhow::ensure!(status.success(), "cannot change the folder's owner to {OWNER}");
         }
         Ok(Self { dir, bin, port: free_port()?, child: None })
     }
@@ -124,9 +124,9 @@ impl PostgresServer {
     /// # Errors
     /// Returns an error if any step fails.
     pub fn set_owner(&self, database: &str, owner: &str, password: &str) -> anyhow::Result<String> {
-        let made =
+        let create_role =
             format!("CREATE ROLE {owner} LOGIN PASSWORD '{password}'; ALTER DATABASE {database} OWNER TO {owner}");
-        self.sql("postgres", &made)?;
+        self.sql("postgres", &create_role)?;
         let hba = self.data().join("pg_hba.conf");
         let trusts = std::fs::read_to_string(&hba)?;
         std::fs::write(&hba, format!("host all {owner} 127.0.0.1/32 scram-sha-256\n{trusts}"))?;
@@ -160,7 +160,7 @@ impl PostgresServer {
     pub fn kill(&mut self) -> anyhow::Result<()> {
         // SIGQUIT stops all server processes immediately, without a checkpoint.
         signal(self.postmaster()?, Signal::QUIT)?;
-        self.child.take().context("PostgreSQL does not run")?.wait()?;
+        self.child.take().context("PostgreSQL is not running")?.wait()?;
         Ok(())
     }
 
@@ -191,13 +191,13 @@ impl PostgresServer {
         self.signal_all(Signal::CONT)
     }
 
-    fn signal_all(&self, what: Signal) -> anyhow::Result<()> {
+    fn signal_all(&self, signal_kind: Signal) -> anyhow::Result<()> {
         let postmaster = self.postmaster()?;
-        signal(postmaster, what)?;
+        signal(postmaster, signal_kind)?;
         let children = std::fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))?;
         for child in children.split_whitespace() {
             // Ignore the error for a child that has just exited.
-            let _ = signal(child.parse()?, what);
+            let _ = signal(child.parse()?, signal_kind);
         }
         Ok(())
     }
@@ -215,7 +215,7 @@ impl PostgresServer {
     }
 
     fn postmaster(&self) -> anyhow::Result<i32> {
-        let file = std::fs::read_to_string(self.data().join("postmaster.pid")).context("PostgreSQL does not run")?;
+        let file = std::fs::read_to_string(self.data().join("postmaster.pid")).context("PostgreSQL is not running")?;
         Ok(file.lines().next().context("no process id")?.parse()?)
     }
 

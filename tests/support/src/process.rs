@@ -7,16 +7,16 @@ use std::time::Duration;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) fn signal(process: i32, what: Signal) -> anyhow::Result<()> {
+pub(crate) fn signal(process: i32, signal_kind: Signal) -> anyhow::Result<()> {
     let process = Pid::from_raw(process).context("a process id is not zero")?;
-    Ok(rustix::process::kill_process(process, what)?)
+    Ok(rustix::process::kill_process(process, signal_kind)?)
 }
 
-pub(crate) fn wait_until(server: &str, is_so: impl Fn() -> bool) -> anyhow::Result<()> {
-    let began_us = clock::boot_us();
-    while !is_so() {
-        if clock::elapsed_since(began_us) > WAIT_TIMEOUT {
-            bail!("{server} does not answer");
+pub(crate) fn wait_until(server: &str, condition: impl Fn() -> bool) -> anyhow::Result<()> {
+    let started_us = clock::boot_us();
+    while !condition() {
+        if clock::elapsed_since(started_us) > WAIT_TIMEOUT {
+            bail!("{server} did not respond in time");
         }
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -77,14 +77,14 @@ impl RedisServer {
     /// # Errors
     /// Returns an error if the server does not respond.
     pub fn values(&self) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
-        let ask = |words: &[&str]| {
-            let mut said = self.cli().arg("--raw").args(words).output()?.stdout;
+        let query = |words: &[&str]| {
+            let mut output = self.cli().arg("--raw").args(words).output()?.stdout;
             // `redis-cli` appends a newline to every response.
-            said.pop();
-            anyhow::Ok(said)
+            output.pop();
+            anyhow::Ok(output)
         };
-        let names = String::from_utf8(ask(&["keys", "*"])?)?;
-        names.lines().map(|name| Ok((name.to_owned(), ask(&["get", name])?))).collect()
+        let names = String::from_utf8(query(&["keys", "*"])?)?;
+        names.lines().map(|name| Ok((name.to_owned(), query(&["get", name])?))).collect()
     }
 
     /// Kills the server.
@@ -92,7 +92,7 @@ impl RedisServer {
     /// # Errors
     /// Returns an error if the server is not running.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        let mut child = self.child.take().context("Redis does not run")?;
+        let mut child = self.child.take().context("Redis is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())
@@ -134,9 +134,9 @@ impl RedisServer {
         command
     }
 
-    fn signal(&self, what: Signal) -> anyhow::Result<()> {
-        let child = self.child.as_ref().context("Redis does not run")?;
-        signal(i32::try_from(child.id())?, what)
+    fn signal(&self, signal_kind: Signal) -> anyhow::Result<()> {
+        let child = self.child.as_ref().context("Redis is not running")?;
+        signal(i32::try_from(child.id())?, signal_kind)
     }
 
     fn launch(&mut self) -> anyhow::Result<()> {

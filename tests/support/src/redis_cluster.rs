@@ -95,7 +95,7 @@ impl RedisCluster {
     /// # Errors
     /// Returns an error if the server is not running.
     pub fn kill(&mut self, server: usize) -> anyhow::Result<()> {
-        let mut child = self.children[server].take().context("this server does not run")?;
+        let mut child = self.children[server].take().context("this server is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())
@@ -126,11 +126,11 @@ impl RedisCluster {
         let mut command = Command::new("redis-cli");
         command.args(["-a", PASSWORD, "--no-auth-warning", "-p", &self.ports[server].to_string()]).args(words);
         let output = command.output().context("redis-cli is not installed: run `make services`")?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
-            bail!("redis-cli {words:?}: {said}{}", String::from_utf8_lossy(&output.stderr));
+            bail!("redis-cli {words:?}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
         }
-        Ok(said)
+        Ok(stdout)
     }
 }
 

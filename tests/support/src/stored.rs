@@ -22,7 +22,7 @@ impl StorageFixture {
         for entry in std::fs::read_dir(&folder)? {
             all.push(Self { folder: entry?.path() });
         }
-        ensure!(!all.is_empty(), "what earlier builds stored is gone: {}", folder.display());
+        ensure!(!all.is_empty(), "no storage fixtures found in {}", folder.display());
         all.sort_by(|a, b| a.folder.cmp(&b.folder));
         Ok(all)
     }

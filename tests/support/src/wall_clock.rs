@@ -26,7 +26,7 @@ impl WallClock {
         std::fs::write(&source, SOURCE)?;
         let mut cc = Command::new("cc");
         let built = cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(clock.file("wall.so")).arg(source).status()?;
-        ensure!(built.success(), "cc does not build the clock");
+        ensure!(built.success(), "cc failed to compile the clock shim");
         clock.set_ahead(Duration::ZERO)?;
         Ok(clock)
     }

@@ -32,20 +32,20 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// Starts a receiver that responds with the statuses in `answers` first, and then with 200.
+    /// Starts a receiver that responds with the statuses in `statuses` first, and then with 200.
     ///
     /// # Errors
     /// Returns an error if no port is free.
-    pub async fn start(answers: &[u16]) -> anyhow::Result<Self> {
-        let told =
-            Arc::new(HookState { answers: Mutex::new(answers.iter().copied().collect()), ..HookState::default() });
+    pub async fn start(statuses: &[u16]) -> anyhow::Result<Self> {
+        let state =
+            Arc::new(HookState { answers: Mutex::new(statuses.iter().copied().collect()), ..HookState::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/hook/hidden-part-of-the-address", listener.local_addr()?);
-        let hook = Self { told: told.clone(), url };
+        let hook = Self { told: state.clone(), url };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // Ignore interrupted requests.
-                let _ = told.serve(stream).await;
+                let _ = state.serve(stream).await;
             }
         });
         Ok(hook)
@@ -87,8 +87,8 @@ impl HookState {
         let status = self.answers.lock().unwrap_or_else(PoisonError::into_inner).pop_front().unwrap_or(200);
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
         self.more.notify_waiters();
-        let answer = format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-        stream.write_all(answer.as_bytes()).await.context("nobody takes the answer")
+        let response = format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+        stream.write_all(response.as_bytes()).await.context("cannot send the response")
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the response cache key from everything, other than the request body, that a response depends on.
 //!
-//! The request types are destructured without `..`, so a new field does not compile until it is either hashed or ignored here.
+//! The request types are destructured without `..`, so a new field does not compile until it is either hashed or
+//! ignored here.
 
 use crate::pipeline::ReadRequest;
 use dialects::Wire;
@@ -28,7 +29,7 @@ struct KeyFields<'a> {
     cache_owner: [u8; 16],
     cache_cleared_at: u64,
     team: Option<[u8; 16]>,
-    /// The API key, if the firewall has rules for that key alone.
+    /// The API key, if there are guardrail rules for that key alone.
     key_with_rules: Option<[u8; 16]>,
     allowed_models: Vec<&'a str>,
     scopes: Vec<&'static str>,
@@ -61,12 +62,12 @@ pub(super) fn hasher(
         fit,
         upload,
         policy,
-        // The body is hashed as the client sent it, before the firewall changed it.
+        // The body is hashed as the client sent it, before guardrails changed it.
         body: _,
         original: _,
         // Requests that read or write a stored conversation bypass the cache.
         conversation: _,
-        // The firewall version and `key_with_rules` identify these rules.
+        // The guardrail version and `key_with_rules` identify these rules.
         screening: _,
         // These fields decide when and where the request runs, and who pays for it.
         presented: _,

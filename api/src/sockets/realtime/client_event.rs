@@ -1,4 +1,5 @@
-//! Parses a client's realtime event within the input limits and the memory budget. An event that cannot be parsed is rejected, never forwarded.
+//! Parses a client's realtime event within the input limits and the memory budget. An event that cannot be parsed is
+//! rejected, never forwarded.
 
 use dialects::shape::{Input, Shape};
 use engine::body::{BodyMemory, MemoryReservation};
@@ -18,7 +19,8 @@ const TREE_COPIES: usize = 2;
 
 /// A valid event. Its memory stays reserved until the provider has received it.
 pub(super) enum ClientEvent {
-    /// An `input_audio_buffer.append` event, which is forwarded unchanged. `letters` is the length of its base64 audio.
+    /// An `input_audio_buffer.append` event, which is forwarded unchanged. `base64_chars` is the length of its base64
+    /// audio.
     Audio {
         text: String,
         letters: u64,
@@ -57,8 +59,8 @@ struct Head<'a> {
 }
 
 /// Returns the length of a JSON string's content.
-pub(super) fn string_length(sound: Option<&RawValue>) -> u64 {
-    sound.map_or(0, |sound| sound.get().len().saturating_sub(2) as u64)
+pub(super) fn string_length(audio: Option<&RawValue>) -> u64 {
+    audio.map_or(0, |audio| audio.get().len().saturating_sub(2) as u64)
 }
 
 impl ClientEvent {
@@ -86,7 +88,8 @@ impl ClientEvent {
             return Ok(Self::Audio { text: text.to_owned(), letters: string_length(head.audio), reserved });
         }
         let shape = Shape::measure(Input::RealtimeEvent, text.as_bytes())?;
-        // Ordinary events are not counted, so that a client can still cancel a response when its key has no memory left.
+        // Ordinary events are not counted, so that a client can still cancel a response when its key has no memory
+        // left.
         let is_small = text.len() + shape.parsed_bytes() <= UNCOUNTED_BYTES_MAX;
         let reserved =
             memory.reserve(key, if is_small { 0 } else { text.len() + TREE_COPIES * shape.parsed_bytes() })?;

@@ -90,23 +90,23 @@ impl Conversation {
         }
         let named = named_models(&tree);
         self.check_named_models(&named).await?;
-        let without_sound = strip_base64(&text);
-        let sound_tokens = self.settings.input_audio_ms((text.len() - without_sound.len()) as u64) / INPUT_MS_PER_TOKEN;
+        let without_audio = strip_base64(&text);
+        let audio_tokens = self.settings.input_audio_ms((text.len() - without_audio.len()) as u64) / INPUT_MS_PER_TOKEN;
         if tree["type"] == "response.create" {
-            self.new_tokens += sound_tokens;
+            self.new_tokens += audio_tokens;
             self.request_response(tree, reserved);
             return Ok(None);
         }
-        if let Some(screened) = self.screen_event(&without_sound, &named).await? {
+        if let Some(screened) = self.screen_event(&without_audio, &named).await? {
             tree = serde_json::from_str(&restore_base64(&screened, &text)).map_err(|_| Error::NotScreened)?;
         }
         let mut meter = Meter::new(self.line.found.pool.tokenizer);
-        let text_tokens = analyze_off_reactor(&without_sound.into(), move |event| {
+        let text_tokens = analyze_off_reactor(&without_audio.into(), move |event| {
             dialects::json::visit_texts(&String::from_utf8_lossy(event), &mut |piece| meter.add(piece));
             meter.tokens()
         })
         .await?;
-        self.new_tokens += sound_tokens + text_tokens;
+        self.new_tokens += audio_tokens + text_tokens;
         match tree["type"].as_str() {
             Some("input_audio_buffer.clear") => self.buffered = 0,
             // The client may request a response before the provider has confirmed this commit.
@@ -121,18 +121,18 @@ impl Conversation {
         Ok(Some((tree.to_string(), reserved)))
     }
 
-    /// Applies the firewall to an event. Returns the new event if the firewall changed it.
+    /// Applies guardrails to an event. Returns the new event if guardrails changed it.
     async fn screen_event(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
         let (caller, screen) = self.current_policy(named).await?;
         let app = &self.asker.app;
         let route = Route::from_kind(&REALTIME);
         let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.line.model)));
-        let asked = Arc::new(Wire::parse_outline(&route, &body)?);
+        let outline = Arc::new(Wire::parse_outline(&route, &body)?);
         let mut context = RequestContext::new(self.asker.arrival(), Family::Openai);
-        let of = (&caller, self.line.found.pool.tokenizer, screen);
-        let (asked, changed, _) =
-            request_rules::screen_request(app, &route, of, asked, body.clone(), &mut context).await?;
-        Ok(asked.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
+        let screen_params = (&caller, self.line.found.pool.tokenizer, screen);
+        let (outline, changed, _) =
+            request_rules::screen_request(app, &route, screen_params, outline, body.clone(), &mut context).await?;
+        Ok(outline.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
     }
 
     /// Runs a request through the pipeline on this session's connection. `waits` is false for work that has already
@@ -290,8 +290,8 @@ impl Conversation {
                 self.awaits_update = false;
                 return Ok(());
             }
-            let refused = self.asked.iter().position(|(id, _)| id == about).and_then(|at| self.asked.remove(at));
-            refused.into_iter().for_each(|(_, answer)| answer.end_rejected());
+            let rejected = self.asked.iter().position(|(id, _)| id == about).and_then(|at| self.asked.remove(at));
+            rejected.into_iter().for_each(|(_, running)| running.end_rejected());
         } else if !std::mem::replace(&mut self.has_begun, true) {
             if let Some(update) = self.settings.initialize(&event["session"]) {
                 self.awaits_update = true;
@@ -335,24 +335,24 @@ impl Conversation {
         if head.r#type == "response.created" {
             self.on_response_created(&id).await?;
         }
-        let Some(answer) = self.running.get_mut(&id) else { return self.send_to_client(text.to_owned()).await };
+        let Some(running) = self.running.get_mut(&id) else { return self.send_to_client(text.to_owned()).await };
         let events = if matches!(head.r#type.as_str(), "response.output_audio.delta" | "response.audio.delta") {
-            answer.record_audio(self.settings.output_audio_ms(string_length(head.delta)));
+            running.record_audio(self.settings.output_audio_ms(string_length(head.delta)));
             Ok(vec![text.to_owned()])
         } else {
             head.delta
                 .map(RawValue::get)
                 .into_iter()
                 .filter(|delta| delta.starts_with('"'))
-                .for_each(|delta| answer.record_text(delta));
-            if self.is_ending { Ok(Vec::new()) } else { answer.screen_event(text) }
+                .for_each(|delta| running.record_text(delta));
+            if self.is_ending { Ok(Vec::new()) } else { running.screen_event(text) }
         };
         if head.r#type == "response.done" {
-            let tokens = self.running.remove(&id).map_or(0, |answer| answer.complete(response.unwrap_or_default()));
+            let tokens = self.running.remove(&id).map_or(0, |running| running.complete(response.unwrap_or_default()));
             if tokens > self.known_tokens {
                 (self.known_tokens, self.new_tokens) = (tokens, 0);
             }
-        } else if answer.check_cap_exceeded() {
+        } else if running.check_cap_exceeded() {
             self.cancel(&id).await?;
         }
         match events {
@@ -369,8 +369,8 @@ impl Conversation {
     /// Handles the start of a response. A response that the provider started on its own, e.g. after a long silence, is
     /// admitted now.
     async fn on_response_created(&mut self, id: &str) -> Result<(), CloseReason> {
-        let mut answer = match self.asked.pop_front() {
-            Some((_, answer)) => answer,
+        let mut running = match self.asked.pop_front() {
+            Some((_, running)) => running,
             None => {
                 let mut reply = self.admit_response(&json!({}), false).await;
                 let Some(held) = HeldCall::take(&mut reply) else {
@@ -381,8 +381,8 @@ impl Conversation {
                 RunningResponse::new(held)
             }
         };
-        answer.mark_started(id);
-        self.running.insert(id.to_owned(), answer);
+        running.mark_started(id);
+        self.running.insert(id.to_owned(), running);
         if self.is_ending { self.cancel(id).await } else { Ok(()) }
     }
 }

@@ -1,5 +1,5 @@
-//! Applies policy to an open realtime session. Audio reaches the provider outside any request, so the session is checked every second,
-//! and before a client event names another model.
+//! Applies policy to an open realtime session. Audio reaches the provider outside any request, so the session is
+//! checked every second, and before a client event names another model.
 
 use super::Conversation;
 use crate::model_policy::{self, ModelNames};
@@ -15,12 +15,12 @@ use store::identity::{Caller, RouteGroup};
 /// Fields whose contents the client defines, so that a `model` inside them selects no model.
 const FREE_FORM_FIELDS: [&str; 4] = ["tools", "metadata", "tracing", "variables"];
 
-/// The most models that one event may name.
+/// The maximum number of models that one event may name.
 const EVENT_MODELS_MAX: usize = 4;
 
 impl Conversation {
-    /// Checks that the session's caller may use its model, its target, its transcription model and the models in `named`. Returns the
-    /// caller, and the firewall rules of all these models.
+    /// Checks that the session's caller may use its model, its target, its transcription model and the models in
+    /// `named`. Returns the caller, and the guardrail rules of all these models.
     pub(super) async fn current_policy(
         &mut self,
         named: &BTreeSet<&str>,
@@ -67,7 +67,7 @@ impl Conversation {
     /// Checks the models that a client event names, such as a transcription model.
     ///
     /// # Errors
-    /// Returns an error if the caller may not use one of the models, or if the firewall does not let audio reach it.
+    /// Returns an error if the caller may not use one of the models, or if guardrails do not let audio reach it.
     pub(super) async fn check_named_models(&mut self, named: &BTreeSet<&str>) -> Result<(), Error> {
         if named.is_empty() {
             return Ok(());

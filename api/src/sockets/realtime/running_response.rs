@@ -77,7 +77,7 @@ impl RunningResponse {
         }
     }
 
-    /// Applies the firewall to an event that contains text, and returns the events for the client.
+    /// Applies guardrails to an event that contains text, and returns the events for the client.
     ///
     /// # Errors
     /// Returns an error that names the rule if a rule blocks the event.
@@ -94,9 +94,9 @@ impl RunningResponse {
 
     /// Settles the call from the complete `response`. Returns the conversation's tokens, including this response.
     pub(super) fn complete(mut self, response: &str) -> u64 {
-        let told = ReportedUsage::parse(&REALTIME, response.as_bytes()).tokens;
-        let usage = match told {
-            Some(told) => self.call.clamp_usage(told),
+        let reported = ReportedUsage::parse(&REALTIME, response.as_bytes()).tokens;
+        let usage = match reported {
+            Some(reported) => self.call.clamp_usage(reported),
             None => self.counted_usage(),
         };
         let tokens = usage.total();

@@ -81,28 +81,29 @@ impl Settings {
         self.lookup(OUTPUT_CAP_PATHS)?.as_u64()
     }
 
-    /// Returns the duration of input audio that has `letters` base64 characters.
-    pub(super) fn input_audio_ms(&self, letters: u64) -> u64 {
-        self.audio_ms(INPUT_FORMAT_PATHS, letters)
+    /// Returns the duration of input audio that has `base64_chars` base64 characters.
+    pub(super) fn input_audio_ms(&self, base64_chars: u64) -> u64 {
+        self.audio_ms(INPUT_FORMAT_PATHS, base64_chars)
     }
 
-    /// Returns the duration of output audio that has `letters` base64 characters.
-    pub(super) fn output_audio_ms(&self, letters: u64) -> u64 {
-        self.audio_ms(OUTPUT_FORMAT_PATHS, letters)
+    /// Returns the duration of output audio that has `base64_chars` base64 characters.
+    pub(super) fn output_audio_ms(&self, base64_chars: u64) -> u64 {
+        self.audio_ms(OUTPUT_FORMAT_PATHS, base64_chars)
     }
 
     /// Converts a base64 length to a duration. G.711 has 8,000 one-byte samples per second, and PCM has 24,000 two-byte
     /// samples.
-    fn audio_ms(&self, format: [&str; 2], letters: u64) -> u64 {
+    fn audio_ms(&self, format: [&str; 2], base64_chars: u64) -> u64 {
         let is_g711 = matches!(
             self.lookup(format).and_then(Value::as_str),
             Some("audio/pcmu" | "audio/pcma" | "g711_ulaw" | "g711_alaw")
         );
-        letters * 3 / 4 / if is_g711 { 8 } else { 48 }
+        base64_chars * 3 / 4 / if is_g711 { 8 } else { 48 }
     }
 }
 
-/// Copies the top-level fields that [`Settings`] reads. Instructions and tools can be large, and would stay in memory for the whole session.
+/// Copies the top-level fields that [`Settings`] reads. Instructions and tools can be large, and would stay in memory
+/// for the whole session.
 fn billed_settings(session: &Value) -> Value {
     let places =
         [TURN_DETECTION_PATHS, TRANSCRIPTION_MODEL_PATHS, OUTPUT_CAP_PATHS, INPUT_FORMAT_PATHS, OUTPUT_FORMAT_PATHS]

@@ -1,5 +1,5 @@
-//! Applies the firewall to the conversation events of a realtime session: transcripts of the speaker, and items that repeat a
-//! transcript or a model's output.
+//! Applies guardrails to the conversation events of a realtime session: transcripts of the speaker, and items that
+//! repeat a transcript or a model's output.
 
 use super::super::SseDataParser;
 use dialects::Wire;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 const TRANSCRIPTION: &str = "conversation.item.input_audio_transcription.";
 
-/// The firewall's state for the transcripts of one session.
+/// The guardrail state for the transcripts of one session.
 #[derive(Default)]
 pub(super) struct Transcripts {
     /// The response rules of the session's models.

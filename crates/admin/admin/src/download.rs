@@ -4,23 +4,23 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// Downloads a text file of at most `most` bytes.
+/// Downloads a text file of at most `bytes_max` bytes.
 ///
 /// # Errors
 /// Returns an error if the download fails, or if the file is too large or not UTF-8. The error omits the URL, which
 /// might contain a secret.
-pub(crate) fn fetch_text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
+pub(crate) fn fetch_text(url: &str, timeout: Duration, bytes_max: usize) -> BoxFuture<'_, Result<String, String>> {
     Box::pin(async move {
-        let said = |error: reqwest::Error| error.without_url().to_string();
+        let describe_error = |error: reqwest::Error| error.without_url().to_string();
         let tls = net::tls::config().map_err(|error| error.to_string())?;
-        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(within);
-        let answer = http.build().map_err(said)?.get(url).send().await;
-        let mut body = answer.and_then(reqwest::Response::error_for_status).map_err(said)?.bytes_stream();
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(timeout);
+        let response = http.build().map_err(describe_error)?.get(url).send().await;
+        let mut body = response.and_then(reqwest::Response::error_for_status).map_err(describe_error)?.bytes_stream();
         let mut text = Vec::new();
-        while let Some(piece) = body.next().await {
-            text.extend_from_slice(&piece.map_err(said)?);
-            if text.len() > most {
-                return Err(format!("the file is larger than {} MB", most >> 20));
+        while let Some(chunk) = body.next().await {
+            text.extend_from_slice(&chunk.map_err(describe_error)?);
+            if text.len() > bytes_max {
+                return Err(format!("the file is larger than {} MB", bytes_max >> 20));
             }
         }
         String::from_utf8(text).map_err(|_| "the file is not valid UTF-8".to_owned())

@@ -201,13 +201,13 @@ fn unavailable_message(part: &str) -> String {
 }
 
 impl From<firewall::rules::BadRule> for AdminError {
-    fn from(bad: firewall::rules::BadRule) -> Self {
-        let subject = if bad.rule == "rules" {
+    fn from(error: firewall::rules::BadRule) -> Self {
+        let subject = if error.rule == "rules" {
             "The guardrail settings are".to_owned()
         } else {
-            format!("Guardrail \"{}\" is", bad.rule)
+            format!("Guardrail \"{}\" is", error.rule)
         };
-        Self::invalid(&bad.rule, ensure_period(&format!("{subject} invalid: {}", bad.problem)))
+        Self::invalid(&error.rule, ensure_period(&format!("{subject} invalid: {}", error.problem)))
     }
 }
 
@@ -237,7 +237,7 @@ impl From<StoreError> for AdminError {
             StoreError::Invalid { field, problem } => Self::invalid(field, problem),
             StoreError::Conflict { field, problem } => Self::Conflict { field: field.to_owned(), problem },
             StoreError::Forbidden(_) | StoreError::SignIn(_) => Self::Forbidden(error.to_string()),
-            StoreError::NotFound(what) => Self::NotFound(what.to_owned()),
+            StoreError::NotFound(kind) => Self::NotFound(kind.to_owned()),
             StoreError::Stale { .. } => Self::Stale(error.to_string()),
             StoreError::Busy { retry_after, .. } => {
                 Self::Busy { problem: error.to_string(), retry_after_s: retry_after.as_secs() }
@@ -264,12 +264,12 @@ fn unavailable(cause: &sqlx::Error) -> AdminError {
 }
 
 /// Rejects a feature that was introduced in `release` while the cluster is still at an earlier release.
-pub(crate) fn require_release(what: &str, release: u8, state: &State) -> Result<(), AdminError> {
+pub(crate) fn require_release(feature: &str, release: u8, state: &State) -> Result<(), AdminError> {
     if state.has_release(release) {
         return Ok(());
     }
     let problem = format!(
-        "The cluster must be upgraded before you can use {what} (it is at feature level {}, and level {} is \
+        "The cluster must be upgraded before you can use {feature} (it is at feature level {}, and level {} is \
          required). Upgrade every node, then run `gateway cluster upgrade finalize`.",
         state.level(),
         ledger::LEVELS[usize::from(release) - 1]
@@ -304,8 +304,8 @@ mod tests {
             (StatusCode::SERVICE_UNAVAILABLE, &HeaderValue::from(12))
         );
         let body = axum::body::to_bytes(response.into_body(), 1_000).await.unwrap();
-        let said: serde_json::Value = serde_json::from_slice(&body).unwrap();
-        assert_eq!(said["error"]["message"], message);
+        let json_body: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(json_body["error"]["message"], message);
     }
 
     #[test]

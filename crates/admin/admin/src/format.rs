@@ -40,7 +40,7 @@ pub(crate) fn amount(dimension: Dimension, amount: u64) -> String {
 /// Formats a limit, e.g. `2,000,000 tokens per minute`, `8 requests at a time` or `$20.00 per day`.
 pub(crate) fn limit(limit: &ReachedLimit) -> String {
     let dimension = limit.dimension();
-    let over = match (dimension, limit.per_us) {
+    let period = match (dimension, limit.per_us) {
         (Dimension::Concurrent, _) => "at a time".to_owned(),
         (Dimension::Quota(kind), _) => window(kind.window()).to_owned(),
         (_, 0) => "(rate unknown)".to_owned(),
@@ -49,8 +49,8 @@ pub(crate) fn limit(limit: &ReachedLimit) -> String {
         (_, other) => format!("per {}", span(other)),
     };
     match limit.most {
-        0 => format!("{} {over}", amount(dimension, 0).trim_start_matches("0 ").replace("$0.00", "spend")),
-        most => format!("{} {over}", amount(dimension, most)),
+        0 => format!("{} {period}", amount(dimension, 0).trim_start_matches("0 ").replace("$0.00", "spend")),
+        maximum => format!("{} {period}", amount(dimension, maximum)),
     }
 }
 
@@ -88,10 +88,10 @@ pub(crate) fn describe_limit(reached: &ReachedLimit, owner: &str) -> LimitDescri
     }
 }
 
-/// Formats a list as `a`, `a and b` or `a, b and c`. Items beyond `most` are summarized, e.g. as `and 7 more`.
-pub(crate) fn join_list(all: &[String], most: usize) -> String {
-    let more = (all.len() > most).then(|| format!("{} more", number((all.len() - most) as u64)));
-    let mut names: Vec<String> = all.iter().take(most).cloned().chain(more).collect();
+/// Formats a list as `a`, `a and b` or `a, b and c`. Items beyond `listed_max` are counted, as in `and 7 more`.
+pub(crate) fn join_list(all: &[String], listed_max: usize) -> String {
+    let more = (all.len() > listed_max).then(|| format!("{} more", number((all.len() - listed_max) as u64)));
+    let mut names: Vec<String> = all.iter().take(listed_max).cloned().chain(more).collect();
     match names.pop() {
         Some(last) if !names.is_empty() => format!("{} and {last}", names.join(", ")),
         last => last.unwrap_or_default(),
@@ -107,16 +107,16 @@ mod tests {
     fn numbers_times_and_limits_are_human_readable() {
         assert_eq!([0, 999, 1_204, 2_000_000].map(number), ["0", "999", "1,204", "2,000,000"]);
         assert_eq!([1, 2_500_000, 720_000_000, 12_600_000_000].map(span), ["1 ms", "2.5 s", "12 min", "3.5 h"]);
-        let of = |dimension, most, per_us| {
-            let mut met = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), dimension);
-            (met.most, met.per_us) = (most, per_us);
-            limit(&met)
+        let describe = |dimension, maximum, per_us| {
+            let mut reached = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), dimension);
+            (reached.most, reached.per_us) = (maximum, per_us);
+            limit(&reached)
         };
-        assert_eq!(of(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens per minute");
-        assert_eq!(of(Dimension::Concurrent, 1, 0), "1 request at a time");
-        assert_eq!(of(QuotaWindow::Day.budget().dimension(), 20_000_000_000, 0), "$20.00 per day");
+        assert_eq!(describe(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens per minute");
+        assert_eq!(describe(Dimension::Concurrent, 1, 0), "1 request at a time");
+        assert_eq!(describe(QuotaWindow::Day.budget().dimension(), 20_000_000_000, 0), "$20.00 per day");
         assert_eq!(
-            [Dimension::Tokens, QuotaWindow::Total.budget().dimension()].map(|which| of(which, 0, 0)),
+            [Dimension::Tokens, QuotaWindow::Total.budget().dimension()].map(|which| describe(which, 0, 0)),
             ["tokens (rate unknown)", "spend in total"]
         );
         let names = ["a", "b", "c"].map(str::to_owned);

@@ -72,10 +72,10 @@ impl Issuers {
             match issuer.documents.signing_keys(&read).await {
                 // Several configuration tables can share an issuer, with different audiences or required claims.
                 Ok(keys) => match issuer.authenticate(token, &read, &keys) {
-                    Ok((vouched, until)) => return Ok((self.complete(vouched), until)),
-                    Err(why) => last = why,
+                    Ok((identity, until)) => return Ok((self.complete(identity), until)),
+                    Err(error) => last = error,
                 },
-                Err(Some(why)) => last = why,
+                Err(Some(error)) => last = error,
                 Err(None) => {}
             }
         }
@@ -83,16 +83,16 @@ impl Issuers {
     }
 
     /// Fills in the fields that depend on the other issuers and on the current time.
-    fn complete(&self, vouched: FederatedIdentity) -> FederatedIdentity {
-        let email = vouched.email.as_deref().unwrap_or_default();
-        let mut others = self.0.iter().filter(|issuer| issuer.name != vouched.issuer);
+    fn complete(&self, identity: FederatedIdentity) -> FederatedIdentity {
+        let email = identity.email.as_deref().unwrap_or_default();
+        let mut others = self.0.iter().filter(|issuer| issuer.name != identity.issuer);
         let now_s = cluster_wall_us() / 1_000_000;
         // A time far in the future would make every later token look outdated.
-        let issued_at_s = vouched.issued_at_s.or(vouched.is_interactive.then_some(now_s));
+        let issued_at_s = identity.issued_at_s.or(identity.is_interactive.then_some(now_s));
         FederatedIdentity {
             is_other_issuers_domain: others.any(|issuer| claims::has_domain(&issuer.config, email)),
             issued_at_s: issued_at_s.map(|at| at.min(now_s + CLOCK_SKEW_S)),
-            ..vouched
+            ..identity
         }
     }
 
@@ -124,7 +124,7 @@ impl Issuer {
         if !token::has_audience(&claims, &self.config.audiences) {
             return Err(LookupError::Token("the token's `aud` claim does not match any configured audience"));
         }
-        let vouched = claims::to_identity(&self.name, &self.config, &claims);
-        Ok((vouched.map_err(LookupError::Token)?, until.saturating_mul(1_000_000)))
+        let identity = claims::to_identity(&self.name, &self.config, &claims);
+        Ok((identity.map_err(LookupError::Token)?, until.saturating_mul(1_000_000)))
     }
 }

@@ -154,12 +154,12 @@ impl IncomingCall {
 pub(crate) async fn query_all<C: PeerCall>(
     leader: &Leader,
     call: C,
-    within: Duration,
+    timeout: Duration,
 ) -> Vec<(u64, Option<C::Response>)> {
     let group = leader.group();
-    let own = group.identity().node_id;
-    let others = group.members().into_iter().map(|member| member.id).filter(|&id| id != own).collect();
-    query_nodes(leader, others, call, within).await
+    let own_id = group.identity().node_id;
+    let others = group.members().into_iter().map(|member| member.id).filter(|&id| id != own_id).collect();
+    query_nodes(leader, others, call, timeout).await
 }
 
 /// Sends the same request to each of `nodes`. A node that does not respond in time has no result.
@@ -167,13 +167,13 @@ pub(crate) async fn query_nodes<C: PeerCall>(
     leader: &Leader,
     nodes: Vec<u64>,
     call: C,
-    within: Duration,
+    timeout: Duration,
 ) -> Vec<(u64, Option<C::Response>)> {
     let group = leader.group();
     let name = call.name();
     let request = call.request();
     let responses = nodes.into_iter().map(async |id| {
-        let response = group.exchange(id, request.clone(), within).await.ok();
+        let response = group.exchange(id, request.clone(), timeout).await.ok();
         let body = response.and_then(|response| response.into_body(&name));
         (id, body.and_then(|body| serde_json::from_slice(&body).ok()))
     });

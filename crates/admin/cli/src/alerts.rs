@@ -34,10 +34,10 @@ impl AlertsCommand {
 }
 
 fn render(sent: &AlertTest) -> String {
-    let line = |what: &str, delivery: &AlertDelivery, setting: &str| match delivery.state.as_str() {
-        "taken" => format!("{what}: delivered"),
-        "failed" => format!("{what}: delivery failed: {}", delivery.cause.as_deref().unwrap_or("unknown")),
-        _ => format!("{what}: not configured (set `{setting}`)"),
+    let line = |label: &str, delivery: &AlertDelivery, setting: &str| match delivery.state.as_str() {
+        "taken" => format!("{label}: delivered"),
+        "failed" => format!("{label}: delivery failed: {}", delivery.cause.as_deref().unwrap_or("unknown")),
+        _ => format!("{label}: not configured (set `{setting}`)"),
     };
     [line("alerts", &sent.alerts, "quotas.alert_url"), line("heartbeat", &sent.heartbeat, "quotas.heartbeat_url")]
         .join("\n")

@@ -97,10 +97,10 @@ fn render_route(route: &RouteExplanation) -> String {
     let mut lines: Vec<String> = route.steps.iter().map(|step| format!("- {step}")).collect();
     let rows = route.targets.iter().map(|target| {
         let percent = format!("{:.0}%", target.share_percent);
-        let why = target.why.clone().unwrap_or_else(|| "-".to_owned());
-        let place = if target.computes_in.is_empty() { "any".to_owned() } else { target.computes_in.join(", ") };
+        let reason = target.why.clone().unwrap_or_else(|| "-".to_owned());
+        let regions = if target.computes_in.is_empty() { "any".to_owned() } else { target.computes_in.join(", ") };
         let target = target.clone();
-        [target.pool, target.name, target.dialect, percent, target.upstream_model, place, why]
+        [target.pool, target.name, target.dialect, percent, target.upstream_model, regions, reason]
     });
     lines
         .push(table(&["MODEL", "TARGET", "API FORMAT", "SHARE", "UPSTREAM MODEL", "REGIONS", "SKIPPED BECAUSE"], rows));

@@ -171,7 +171,7 @@ pub(super) struct Client {
 impl Client {
     /// Creates a client. `timeout` applies to each response.
     pub(super) fn new(endpoints: Endpoints, admin_key: Option<String>, timeout: Duration) -> Result<Self, Failure> {
-        let failed = |why: String| Failure::Refused(format!("Could not start the HTTP client: {why}."));
+        let failed = |cause: String| Failure::Refused(format!("Could not start the HTTP client: {cause}."));
         let tls = net::tls::config().map_err(|error| failed(error.to_string()))?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
@@ -243,46 +243,48 @@ impl Client {
     pub(super) async fn json<T: DeserializeOwned>(&self, call: Call) -> Result<T, Failure> {
         let writes = call.is_mutating();
         let path = call.path.clone();
-        let within = self.timeout.max(call.patience);
-        let answer = tokio::time::timeout(within, async {
-            let answer = self.send(call).await?;
-            answer.bytes().await.map_err(|error| interrupted_error(writes, &error))
+        let timeout = self.timeout.max(call.patience);
+        let response = tokio::time::timeout(timeout, async {
+            let response = self.send(call).await?;
+            response.bytes().await.map_err(|error| interrupted_error(writes, &error))
         });
-        let body = match answer.await.unwrap_or_else(|_| Err(timeout_error(within, writes))) {
-            Err(Failure::Refused(said)) if said.ends_with(" not found") || said.contains(" was not found. Run ") => {
-                return Err(Failure::Refused(Box::pin(self.not_found(&path, said)).await));
+        let body = match response.await.unwrap_or_else(|_| Err(timeout_error(timeout, writes))) {
+            Err(Failure::Refused(message))
+                if message.ends_with(" not found") || message.contains(" was not found. Run ") =>
+            {
+                return Err(Failure::Refused(Box::pin(self.not_found(&path, message)).await));
             }
-            answer => answer?,
+            response => response?,
         };
         let body: &[u8] = if body.is_empty() { b"null" } else { &body };
         serde_json::from_slice(body).map_err(|error| Failure::unexpected_response(&error))
     }
 
     /// Returns the "not found" message, with the closest existing name as a suggestion.
-    async fn not_found(&self, path: &[String], said: String) -> String {
+    async fn not_found(&self, path: &[String], message: String) -> String {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         let (list, name) = match path.as_slice() {
             [list @ ("keys" | "users" | "teams"), name, ..] => ((*list).to_owned(), *name),
             ["quotas", scope, ..] => match scope.split_once(':') {
                 Some((kind, name)) => (format!("{kind}s"), name),
-                None => return said,
+                None => return message,
             },
-            _ => return said,
+            _ => return message,
         };
         let path = [list.as_str()];
-        let Ok(answer) = self.send(Call::get(&path)).await else { return said };
-        let known: serde_json::Value = answer.json().await.unwrap_or_default();
+        let Ok(response) = self.send(Call::get(&path)).await else { return message };
+        let known: serde_json::Value = response.json().await.unwrap_or_default();
         let names = known[&list].as_array().into_iter().flatten().filter_map(|row| row["name"].as_str());
         // If the name exists, the missing object is another one, such as a team that the request body refers to.
-        let Some(near) = gateway_config::nearest(name, names).filter(|near| *near != name) else { return said };
-        let missing = said.split_once(". Run ").map_or(said.as_str(), |(missing, _)| missing);
+        let Some(near) = gateway_config::nearest(name, names).filter(|near| *near != name) else { return message };
+        let missing = message.split_once(". Run ").map_or(message.as_str(), |(missing, _)| missing);
         format!("{missing}. Did you mean \"{near}\"?")
     }
 
     /// Sends a request and returns the response so that its body can be streamed.
     pub(super) async fn stream(&self, call: Call) -> Result<reqwest::Response, Failure> {
-        let answer = tokio::time::timeout(self.timeout, self.send(call)).await;
-        answer.unwrap_or_else(|_| Err(timeout_error(self.timeout, false)))
+        let response = tokio::time::timeout(self.timeout, self.send(call)).await;
+        response.unwrap_or_else(|_| Err(timeout_error(self.timeout, false)))
     }
 
     /// Fetches the metrics of every endpoint. The text is `None` for endpoints that do not respond.
@@ -305,15 +307,16 @@ impl Client {
     /// A node may be unable to handle it because it is partitioned from the cluster. A request that may have been
     /// applied is never resent.
     async fn send(&self, call: Call) -> Result<reqwest::Response, Failure> {
-        if let Some(kept) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
+        if let Some(captured) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
             let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
-            kept.get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
+            captured
+                .get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
             return Err(Failure::Refused("Nothing was changed.".to_owned()));
         }
         let key = self.admin_key.as_deref().ok_or_else(|| {
-            let why =
+            let message =
                 "An admin key is required. Pass `--admin-key`, set `TOKLIGENCE_ADMIN_KEY`, or run `gateway login`.";
-            Failure::NotAllowed(why.to_owned())
+            Failure::NotAllowed(message.to_owned())
         })?;
         let mut last = String::new();
         let mut unavailable = None;
@@ -327,10 +330,10 @@ impl Client {
             }
             let request = call.headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
             match request.send().await {
-                Ok(answer) if answer.status().is_success() => return Ok(answer),
-                Ok(answer) => {
-                    let status = answer.status().as_u16();
-                    let failure = Failure::from_response(status, &answer.text().await.unwrap_or_default());
+                Ok(response) if response.status().is_success() => return Ok(response),
+                Ok(response) => {
+                    let status = response.status().as_u16();
+                    let failure = Failure::from_response(status, &response.text().await.unwrap_or_default());
                     if !matches!(failure, Failure::NoQuorum(_)) {
                         return Err(failure);
                     }
@@ -356,19 +359,19 @@ fn decode<R: DeserializeOwned>(json: Value) -> Result<Response<R>, Failure> {
 }
 
 fn timeout_error(after: Duration, writes: bool) -> Failure {
-    let said = format!(
+    let message = format!(
         "The request timed out after {}.",
         base::format::duration(after.as_micros().try_into().unwrap_or(u64::MAX))
     );
     if writes {
-        return Failure::OutcomeUnknown(format!("{said} {CHECK_FIRST}"));
+        return Failure::OutcomeUnknown(format!("{message} {CHECK_FIRST}"));
     }
-    Failure::Unreachable(format!("{said} Use `--timeout` to wait longer."))
+    Failure::Unreachable(format!("{message} Use `--timeout` to wait longer."))
 }
 
 fn interrupted_error(writes: bool, error: &reqwest::Error) -> Failure {
-    let said = format!("The connection to the gateway was interrupted: {}.", root_cause(error));
-    if writes { Failure::OutcomeUnknown(format!("{said} {CHECK_FIRST}")) } else { Failure::Unreachable(said) }
+    let message = format!("The connection to the gateway was interrupted: {}.", root_cause(error));
+    if writes { Failure::OutcomeUnknown(format!("{message} {CHECK_FIRST}")) } else { Failure::Unreachable(message) }
 }
 
 /// Returns the innermost cause of an error, which is the part that users can act on.

@@ -205,8 +205,8 @@ pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
             "The cluster has no leader. A majority of the nodes must be running and able to reach each other.";
         return Err(Failure::NoQuorum(message.to_owned()));
     }
-    let named = |is_so: fn(&ClusterNode) -> bool| {
-        let nodes = status.nodes.iter().filter(|node| is_so(node));
+    let named = |predicate: fn(&ClusterNode) -> bool| {
+        let nodes = status.nodes.iter().filter(|node| predicate(node));
         nodes.map(|node| node.id.to_string()).collect::<Vec<_>>().join(", node ")
     };
     let down = named(|node| !node.alive);

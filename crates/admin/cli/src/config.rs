@@ -114,7 +114,7 @@ impl ClusterSettings {
 }
 
 async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeReport, Failure> {
-    let unreadable = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", file.display()));
+    let unreadable = |cause: String| Failure::Refused(format!("Cannot read {}: {cause}.", file.display()));
     let bytes = if file.as_os_str() == "-" {
         let mut bytes = Vec::new();
         std::io::stdin().read_to_end(&mut bytes).map_err(Failure::io)?;
@@ -123,8 +123,8 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeRe
         std::fs::read(file).map_err(|error| unreadable(error.to_string()))?
     };
     let text = crate::sheet::decode(&bytes).map_err(unreadable)?;
-    let invalid = |why: String| {
-        Failure::Refused(format!("Cannot use {}: {}.", file.display(), why.trim_end().trim_end_matches('.')))
+    let invalid = |cause: String| {
+        Failure::Refused(format!("Cannot use {}: {}.", file.display(), cause.trim_end().trim_end_matches('.')))
     };
     let wanted = read(&text).map_err(invalid)?;
     let client = &context.client;
@@ -149,11 +149,11 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeRe
 
 /// Applies changes in order. If a change is rejected, rolls back the earlier changes, including the file's models.
 async fn apply_changes(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
-    for (place, change) in changes.iter().enumerate() {
+    for (index, change) in changes.iter().enumerate() {
         let Err(rejection) = change.apply(&context.client).await else { continue };
         let mut left = Vec::new();
         // The rejected change may have been partially applied.
-        for applied in changes[..=place].iter().rev() {
+        for applied in changes[..=index].iter().rev() {
             if applied.clone().invert().apply(&context.client).await.is_err() && applied.name != change.name {
                 left.push(format!("{} {}", applied.part.section(), applied.name));
             }
@@ -163,15 +163,15 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
             let rollback = context.client.call(config::ROLL_BACK.with_body(&body)).await;
             left.extend(rollback.err().map(|_| "models".to_owned()));
         }
-        let what = format!(
+        let message = format!(
             "Cannot apply \"{}\" in section `{}`. {}",
             change.name,
             change.part.section(),
             rejection.to_string().trim_end_matches('.')
         );
         return Err(Failure::Refused(match left.is_empty() {
-            true => format!("{what}. Nothing was changed."),
-            false => format!("{what}. These changes could not be rolled back: {}.", left.join(", ")),
+            true => format!("{message}. Nothing was changed."),
+            false => format!("{message}. These changes could not be rolled back: {}.", left.join(", ")),
         }));
     }
     Ok(())

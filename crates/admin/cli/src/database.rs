@@ -62,18 +62,18 @@ impl MoveArgs {
         let from = match self.from {
             Some(from) => address(&from)?,
             None => {
-                let loaded = self.node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
+                let loaded = self.node.load().map_err(|problems| Failure::Usage(problems.join("; ")))?;
                 let dir = raft::recovery::NodeLocation::from_config(&loaded.config.raft).data_dir;
                 config_loader::database_address(&loaded.config.api, &dir)
                     .map_err(|error| Failure::Usage(error.to_string()))?
             }
         };
         if let Some(path) = from.strip_prefix("sqlite:").filter(|path| !std::path::Path::new(path).exists()) {
-            let why = format!(
+            let message = format!(
                 "The source database \"{path}\" does not exist. Pass the node's configuration file with `--config`, or \
                  the database URL with `--from`."
             );
-            return Err(Failure::Refused(why));
+            return Err(Failure::Refused(message));
         }
         let from = open_database(&from).await?;
         let to = open_database(&to).await?;
@@ -110,8 +110,8 @@ async fn sync_until_cutover(
         let nodes = status.map(|status| status.into_inner().nodes).unwrap_or_default();
         let remaining: Vec<String> =
             nodes.iter().filter(|node| node.id.as_deref() == Some(from)).map(|node| node.node.to_string()).collect();
-        let knows_all = !nodes.is_empty() && nodes.iter().all(|node| node.id.is_some());
-        if knows_all && remaining.is_empty() {
+        let are_all_known = !nodes.is_empty() && nodes.iter().all(|node| node.id.is_some());
+        if are_all_known && remaining.is_empty() {
             // Copy anything that the last node wrote while it was stopping.
             copied += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
             return context.output.progress(&format!(
@@ -120,7 +120,7 @@ async fn sync_until_cutover(
                 plural(copied as u64, "change")
             ));
         }
-        if knows_all && remaining != reported {
+        if are_all_known && remaining != reported {
             context.output.progress(&format!("Still using the old database: node {}", remaining.join(", ")))?;
             reported = remaining;
         }
@@ -133,15 +133,15 @@ async fn copy(context: &Context, mover: &DatabaseTransfer) -> Result<CopySummary
     // An invalid template only affects the appearance.
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} usage records  {elapsed} (eta {eta})  {msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-    let tell = |progress: Progress| {
+    let on_progress = |progress: Progress| {
         bar.set_length(progress.of);
         bar.set_position(progress.done);
         bar.set_message(progress.table);
     };
-    let began_us = boot_us();
-    let moved = mover.copy(tell).await.map_err(to_failure);
+    let started_us = boot_us();
+    let moved = mover.copy(on_progress).await.map_err(to_failure);
     bar.finish_and_clear();
-    tracing::debug!(took_us = boot_us() - began_us, at = ?boot(), "finished copying the rows");
+    tracing::debug!(took_us = boot_us() - started_us, at = ?boot(), "finished copying the rows");
     moved
 }
 
@@ -175,11 +175,11 @@ fn unhealthy_error(error: &dyn std::error::Error) -> Failure {
     Failure::Unhealthy(ensure_period(&format!("Could not access the database: {error}")))
 }
 
-fn to_failure(why: TransferError) -> Failure {
-    match why {
+fn to_failure(transfer_error: TransferError) -> Failure {
+    match transfer_error {
         TransferError::Database(error) => Failure::Unhealthy(format!(
             "The migration was interrupted by a database error ({error}). Run the command again to resume."
         )),
-        why => Failure::Refused(ensure_period(&format!("Could not migrate the database: {why}"))),
+        transfer_error => Failure::Refused(ensure_period(&format!("Could not migrate the database: {transfer_error}"))),
     }
 }

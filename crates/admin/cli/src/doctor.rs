@@ -126,12 +126,12 @@ fn render_findings(all: &[Issue]) -> String {
         return "No active issues.".to_owned();
     }
     let texts = all.iter().map(|finding| {
-        let Issue { kind, severity, since, what, hits, next, .. } = finding;
+        let Issue { kind, severity, since, what: summary, hits: impact, next, .. } = finding;
         let since = if since.is_empty() { String::new() } else { format!(", since {}", time_text(since)) };
-        let what = sanitize(what);
-        let hits = sanitize(hits);
+        let summary = sanitize(summary);
+        let impact = sanitize(impact);
         let next = sanitize(next);
-        format!("{severity}  {kind}{since}\n  {what}\n  Impact: {hits}\n  Next step: {next}")
+        format!("{severity}  {kind}{since}\n  {summary}\n  Impact: {impact}\n  Next step: {next}")
     });
     texts.collect::<Vec<_>>().join("\n\n")
 }

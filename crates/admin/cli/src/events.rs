@@ -178,8 +178,8 @@ fn render_state(state: &PastClusterState) -> String {
         let quotas = state.quotas.iter().map(|quota| {
             let limit = quota.limit.to_string();
             let used = quota.used.to_string();
-            let held = quota.pending.to_string();
-            [quota.scope.clone(), quota.quota.clone(), limit, used, held]
+            let reserved = quota.pending.to_string();
+            [quota.scope.clone(), quota.quota.clone(), limit, used, reserved]
         });
         parts.push(table(&["SCOPE", "QUOTA", "LIMIT", "USED", "RESERVED"], quotas));
     }

@@ -106,12 +106,12 @@ impl LitellmArgs {
             "dry_run": self.dry_run,
         });
         context.output.show(&output, |_| text(&report, &result, self.dry_run))?;
-        let refused = result.tenants.as_ref().map_or(0, |tenants| tenants.refused);
-        if refused > 0 {
+        let rejected = result.tenants.as_ref().map_or(0, |tenants| tenants.refused);
+        if rejected > 0 {
             return Err(Failure::Refused(format!(
                 "No teams, users or API keys were imported because {} failed validation. Fix the errors listed \
                  above and import again.",
-                plural(refused, "record")
+                plural(rejected, "record")
             )));
         }
         match (self.follow, database) {
@@ -309,9 +309,9 @@ async fn sync_spend(
                 context.output.progress(&format!("Synced new LiteLLM spend for {budgets}."))?;
             }
             Ok(_) => {}
-            Err(why) => context
+            Err(error) => context
                 .output
-                .progress(&format!("Failed to sync spend from LiteLLM. Retrying in one minute. Cause: {why}"))?,
+                .progress(&format!("Failed to sync spend from LiteLLM. Retrying in one minute. Cause: {error}"))?,
         }
     }
 }

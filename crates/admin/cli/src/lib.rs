@@ -370,7 +370,7 @@ struct Context {
 
 impl Context {
     /// Prompts the user to type the name of the resource to be destroyed, unless `--confirm` or `--yes` was given.
-    fn confirm(&self, what: &str, name: &str) -> Result<(), Failure> {
+    fn confirm(&self, warning: &str, name: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
@@ -382,9 +382,9 @@ impl Context {
             };
             return (confirmed == name).then_some(()).ok_or_else(other);
         }
-        let asked = write!(stderr(), "{what}. Type \"{name}\" to confirm: ").and_then(|()| stderr().flush());
+        let prompted = write!(stderr(), "{warning}. Type \"{name}\" to confirm: ").and_then(|()| stderr().flush());
         let mut typed = String::new();
-        asked.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;
+        prompted.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;
         if !typed.ends_with('\n') {
             // No line was entered, so end the prompt's line. A write error means that there is no reader.
             let _ = writeln!(stderr());
@@ -457,8 +457,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Batch(args) => {
             let key =
                 args.api_key.clone().or_else(|| login::stored_key(&endpoints)).or_else(|| endpoints.dev_file("key"));
-            let why = "An API key is required. Pass `--api-key`, set `TOKLIGENCE_API_KEY`, or run `gateway login`.";
-            let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
+            let message = "An API key is required. Pass `--api-key`, set `TOKLIGENCE_API_KEY`, or run `gateway login`.";
+            let key = key.ok_or_else(|| Failure::NotAllowed(message.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
@@ -482,19 +482,20 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
         TopLevelCommand::Me(args) => {
             let key = args.key()?.or_else(|| login::stored_key(&endpoints)).or_else(|| endpoints.dev_file("key"));
-            let why = "An API key is required. Run `gateway login`, set `TOKLIGENCE_API_KEY`, or pass `--key-file`.";
-            let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
+            let message =
+                "An API key is required. Run `gateway login`, set `TOKLIGENCE_API_KEY`, or pass `--key-file`.";
+            let key = key.ok_or_else(|| Failure::NotAllowed(message.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
         TopLevelCommand::Rejections(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Why(mut args) => {
             let mut context = context(endpoints.clone())?;
-            let own = args.api_key.take().filter(|_| context.client.admin_key().is_none());
-            if own.is_some() {
-                context.client = Client::new(endpoints, own.clone(), timeout)?;
+            let own_key = args.api_key.take().filter(|_| context.client.admin_key().is_none());
+            if own_key.is_some() {
+                context.client = Client::new(endpoints, own_key.clone(), timeout)?;
             }
-            args.run(&context, own.is_some()).await
+            args.run(&context, own_key.is_some()).await
         }
         TopLevelCommand::Preview(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Advise(time) => advise::run(&context(endpoints)?, &time).await,
@@ -506,8 +507,9 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Init(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Bench { args, api_key } => {
             let key = api_key.or_else(|| endpoints.dev_file("key")).ok_or_else(|| {
-                let why = "An API key is required. Pass `--api-key`, or create a key with `gateway key create NAME`.";
-                Failure::NotAllowed(why.to_owned())
+                let message =
+                    "An API key is required. Pass `--api-key`, or create a key with `gateway key create NAME`.";
+                Failure::NotAllowed(message.to_owned())
             })?;
             bench::run(*args, endpoint, key, output == Format::Json).await
         }

@@ -204,8 +204,8 @@ pub(super) fn nano_usd(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);
     }
-    let wrong = || "expected a positive amount in US dollars with at most nine decimal places, or `none`".to_owned();
-    store::identity::nano_usd(text).ok_or_else(wrong)
+    let invalid = || "expected a positive amount in US dollars with at most nine decimal places, or `none`".to_owned();
+    store::identity::nano_usd(text).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -217,16 +217,16 @@ mod tests {
         assert_eq!(nano_usd("25"), Ok(25_000_000_000));
         assert_eq!(nano_usd("0.000000001"), Ok(1));
         assert_eq!(nano_usd("none"), Ok(0));
-        for wrong in ["", ".", "0", "-1", "1e3", "1.0000000001", "1.2.3"] {
-            assert!(nano_usd(wrong).is_err(), "{wrong}");
+        for invalid in ["", ".", "0", "-1", "1e3", "1.0000000001", "1.2.3"] {
+            assert!(nano_usd(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn thousands_and_millions_use_a_suffix() {
         assert_eq!(["0", "+7", "20k", "2M", "1.25M"].map(count), [0, 7, 20_000, 2_000_000, 1_250_000].map(Ok));
-        for wrong in ["", "M", "2m", "1.5", "1.500k", "1,5k", "-1k", "1.-1k", "99999999999999999M"] {
-            assert!(count(wrong).is_err(), "{wrong}");
+        for invalid in ["", "M", "2m", "1.5", "1.500k", "1,5k", "-1k", "1.-1k", "99999999999999999M"] {
+            assert!(count(invalid).is_err(), "{invalid}");
         }
     }
 

@@ -55,9 +55,9 @@ impl LoginArgs {
             (Some(name), all) => all.iter().find(|issuer| issuer.name == *name),
             (None, [one]) => Some(one),
             (None, []) => {
-                let why = "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the \
+                let message = "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the \
                            gateway's configuration.";
-                return Err(Failure::Refused(why.to_owned()));
+                return Err(Failure::Refused(message.to_owned()));
             }
             (None, _) => None,
         };
@@ -127,11 +127,11 @@ impl LoginArgs {
             ));
         }
         let code = parameter("code").ok_or_else(|| {
-            let why = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
+            let reason = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
             Failure::NotAllowed(format!(
                 "Identity provider \"{}\" rejected the sign-in: {}.",
                 issuer.name,
-                why.trim_end_matches('.')
+                reason.trim_end_matches('.')
             ))
         })?;
         Ok(SignInRequest { issuer: issuer.name.clone(), code, verifier, redirect_uri, nonce })
@@ -196,7 +196,7 @@ fn read_sign_ins() -> Option<Map<String, Value>> {
 }
 
 fn store_sign_in(endpoints: &Endpoints, session: Option<&SsoSession>) -> Result<(), Failure> {
-    let place = sign_ins_path().ok_or_else(|| {
+    let path = sign_ins_path().ok_or_else(|| {
         Failure::Refused(
             "Cannot save your sign-in because no home directory was found. Set `HOME` and try again.".to_owned(),
         )
@@ -208,10 +208,10 @@ fn store_sign_in(endpoints: &Endpoints, session: Option<&SsoSession>) -> Result<
         }
         None => drop(all.remove(&endpoints.display())),
     }
-    if let Some(folder) = place.parent() {
+    if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder).map_err(Failure::io)?;
     }
-    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&place);
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
     file.and_then(|mut file| file.write_all(Value::Object(all).to_string().as_bytes())).map_err(Failure::io)
 }
 

@@ -269,8 +269,8 @@ fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
 /// Prompts for one line of input.
 fn prompt_line(question: &str) -> Result<String, Failure> {
     let mut typed = String::new();
-    let asked = write!(stderr(), "{question}").and_then(|()| stderr().flush());
-    asked.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;
+    let prompted = write!(stderr(), "{question}").and_then(|()| stderr().flush());
+    prompted.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;
     Ok(typed)
 }
 
@@ -343,7 +343,7 @@ fn render_spend(spend: &MarketplaceSpend) -> String {
     let usd = |nano_usd: Option<i64>| signed_money(nano_usd.unwrap_or(0));
     let account = spend.account.as_ref();
     let balance = usd(account.and_then(|account| account.balance_nano_usd));
-    let held = usd(account.and_then(|account| account.held_nano_usd));
+    let reserved = usd(account.and_then(|account| account.held_nano_usd));
     let rows = spend.summary.iter().flatten().map(|total| {
         [
             text_cell(total.day.as_deref()),
@@ -355,7 +355,7 @@ fn render_spend(spend: &MarketplaceSpend) -> String {
         ]
     });
     let rows = table(&["DAY", "MODEL", "STATE", "RESPONSES", "AMOUNT", "COMMISSION"], rows);
-    format!("Balance: {balance} ({held} reserved for pending purchases)\n\n{rows}")
+    format!("Balance: {balance} ({reserved} reserved for pending purchases)\n\n{rows}")
 }
 
 #[cfg(test)]

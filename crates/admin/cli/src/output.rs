@@ -109,7 +109,7 @@ pub(super) fn wall_us(timestamp: &str) -> Option<u64> {
     u64::try_from(timestamp.parse::<jiff::Timestamp>().ok()?.as_microsecond()).ok()
 }
 
-/// Formats an RFC 3339 timestamp for people. Other text is unchanged.
+/// Formats an RFC 3339 timestamp for display. Other text is unchanged.
 pub(super) fn time_text(timestamp: &str) -> String {
     wall_us(timestamp).map_or_else(|| sanitize(timestamp), base::format::time)
 }

@@ -251,9 +251,10 @@ pub(super) fn sources(pool: &ModelLimits) -> String {
 /// Formats the total token limit, and any separate input and output token limits.
 fn tokens(limits: &ModelLimitValues) -> String {
     let all = rate(limits.tokens_per_sec, limits.tokens_per_min);
-    let apart = [(limits.input_tokens_per_min, "input"), (limits.output_tokens_per_min, "output")];
-    let apart = apart.into_iter().filter_map(|(per_min, name)| Some(format!("{}/min {name}", format::count(per_min?))));
-    let parts: Vec<String> = Some(all).filter(|all| all != "-").into_iter().chain(apart).collect();
+    let separate = [(limits.input_tokens_per_min, "input"), (limits.output_tokens_per_min, "output")];
+    let separate =
+        separate.into_iter().filter_map(|(per_min, name)| Some(format!("{}/min {name}", format::count(per_min?))));
+    let parts: Vec<String> = Some(all).filter(|all| all != "-").into_iter().chain(separate).collect();
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
 

@@ -117,8 +117,8 @@ fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
     let size = size.and_then(|size| i64::try_from(size).ok());
     let expected =
         if quota.is_money() { "an amount in US dollars, e.g. 5 or -0.5" } else { "a whole number, e.g. 500 or -500" };
-    let wrong = || Failure::Usage(format!("Invalid value \"{by}\" for `--by`. Enter {expected}."));
-    size.map(|size| sign * size).ok_or_else(wrong)
+    let invalid = || Failure::Usage(format!("Invalid value \"{by}\" for `--by`. Enter {expected}."));
+    size.map(|size| sign * size).ok_or_else(invalid)
 }
 
 async fn show(context: &Context, request: Request<ScopeQuotas>) -> Result<(), Failure> {
@@ -185,8 +185,8 @@ mod tests {
         let money = row("budget-usd");
         assert_eq!(delta(tokens, "-500").unwrap(), -500);
         assert_eq!(delta(money, "-0.5").unwrap(), -500_000_000);
-        for (quota, wrong) in [(tokens, "0.5"), (money, "none"), (money, "x")] {
-            assert_eq!(delta(quota, wrong).unwrap_err().exit_code(), 2, "{wrong}");
+        for (quota, invalid) in [(tokens, "0.5"), (money, "none"), (money, "x")] {
+            assert_eq!(delta(quota, invalid).unwrap_err().exit_code(), 2, "{invalid}");
         }
     }
 

@@ -135,7 +135,8 @@ mod tests {
         let mut open = vec![&all];
         while let Some(command) = open.pop() {
             open.extend(command.get_subcommands());
-            let has_role = ["root_admin", NO_ROLE_NOTE, DISK_ACCESS_NOTE].iter().any(|who| line(command).contains(who));
+            let has_role =
+                ["root_admin", NO_ROLE_NOTE, DISK_ACCESS_NOTE].iter().any(|note| line(command).contains(note));
             assert!(command.has_subcommands() || has_role, "{}: {}", command.get_name(), line(command));
         }
         assert_eq!(ROUTES.iter().filter(|(path, _)| find(path).is_none()).collect::<Vec<_>>(), [&("", ""); 0]);

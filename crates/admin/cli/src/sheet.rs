@@ -28,7 +28,9 @@ pub(super) struct Sheet {
 ///
 /// Returns an error if the file is invalid. The error describes the problem and its location, and no rows are returned.
 pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
-    read_with(file, column, |text| SEPARATORS.into_iter().find_map(|between| parse_delimited(text, between, column)))
+    read_with(file, column, |text| {
+        SEPARATORS.into_iter().find_map(|separator| parse_delimited(text, separator, column))
+    })
 }
 
 /// Like [`read`], but for a column of free text.
@@ -36,7 +38,7 @@ pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
 /// If that column is the only one, the header does not reveal the separator, and a comma may be part of the text.
 pub(super) fn read_free_text(file: &Path, column: &str) -> Result<Sheet, Failure> {
     read_with(file, column, |text| {
-        let readings = SEPARATORS.into_iter().filter_map(|between| parse_delimited(text, between, column));
+        let readings = SEPARATORS.into_iter().filter_map(|separator| parse_delimited(text, separator, column));
         readings.min_by_key(|reading| reading.as_ref().map_or((true, false), |sheet| (false, sheet.head.len() == 1)))
     })
 }
@@ -48,19 +50,19 @@ fn read_with(
     column: &str,
     parse: impl FnOnce(&str) -> Option<Result<Sheet, String>>,
 ) -> Result<Sheet, Failure> {
-    let wrong = |why: String| Failure::Usage(format!("Cannot read {}: {why}.", file.display()));
-    let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
+    let read_failure = |cause: String| Failure::Usage(format!("Cannot read {}: {cause}.", file.display()));
+    let bytes = std::fs::read(file).map_err(|error| read_failure(error.to_string()))?;
     if workbook::is_workbook(&bytes) {
-        return workbook::read(bytes, column).map_err(wrong);
+        return workbook::read(bytes, column).map_err(read_failure);
     }
     let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
     let text =
         if is_wide || std::str::from_utf8(&bytes).is_ok() { decode(&bytes) } else { decode_windows_1252(&bytes) };
-    let text = text.map_err(|why| wrong(format!("{why}. Save the file as \"CSV UTF-8\"")))?;
+    let text = text.map_err(|cause| read_failure(format!("{cause}. Save the file as \"CSV UTF-8\"")))?;
     let sheet = parse(&text);
     let none =
         || Err(format!("the file has no column named \"{column}\". The first row must contain the column names"));
-    sheet.unwrap_or_else(none).map_err(wrong)
+    sheet.unwrap_or_else(none).map_err(read_failure)
 }
 
 /// Decodes a file as UTF-8, or as UTF-16 if it starts with the corresponding byte order mark.
@@ -84,11 +86,11 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// Parses a table with the separator `between`. Returns `None` if no header row is found.
-fn parse_delimited(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>> {
+/// Parses a table whose cells are delimited by `separator`. Returns `None` if no header row is found.
+fn parse_delimited(text: &str, separator: u8, column: &str) -> Option<Result<Sheet, String>> {
     let mut reader = csv::ReaderBuilder::new();
     let mut reader =
-        reader.has_headers(false).flexible(true).trim(csv::Trim::All).delimiter(between).from_reader(text.as_bytes());
+        reader.has_headers(false).flexible(true).trim(csv::Trim::All).delimiter(separator).from_reader(text.as_bytes());
     let mut read = 0;
     let mut line = 1;
     let mut head: Option<Vec<String>> = None;
@@ -103,7 +105,7 @@ fn parse_delimited(text: &str, between: u8, column: &str) -> Option<Result<Sheet
         let Some(head) = &head else {
             match parse_header(record.iter(), column) {
                 Some(Ok(names)) => head = Some(names),
-                Some(Err(why)) => return Some(Err(why)),
+                Some(Err(problem)) => return Some(Err(problem)),
                 None => {}
             }
             continue;
@@ -166,7 +168,7 @@ pub(super) fn is_total_label(name: &str) -> bool {
     TOTAL_LABELS.contains(&word.as_str())
 }
 
-/// Normalizes a column name to the form used in [`Sheet::head`].
+/// Normalizes a column name to the form used in [`Sheet::header`].
 pub(super) fn normalize_column(cell: &str) -> String {
     let name = cell.to_lowercase().split_whitespace().collect::<Vec<_>>().join("_");
     // Address books use these spellings.
@@ -250,7 +252,7 @@ mod tests {
     #[test]
     fn a_table_is_the_same_however_it_was_saved() {
         let table =
-            |between: &str| ["Name;Tokens per day", "Renée;5", "", ";", "Kim;7"].join("\r\n").replace(';', between);
+            |separator: &str| ["Name;Tokens per day", "Renée;5", "", ";", "Kim;7"].join("\r\n").replace(';', separator);
         let wide = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
         let expected = sheet(b"name,tokens_per_day\nRen\xc3\xa9e,5\n\n,\nKim,7\n").unwrap();
         assert_eq!(expected.head, ["name", "tokens_per_day"]);

@@ -207,7 +207,7 @@ impl TargetKeyCommand {
         context.output.show(&changed, |changed| {
             let tested = match &changed.untested_because {
                 None => "The provider accepted the key.".to_owned(),
-                Some(why) => format!("The key was not tested: {why}"),
+                Some(reason) => format!("The key was not tested: {reason}"),
             };
             format!("{tested}\n{}", render_keys(&changed.target_keys))
         })
@@ -263,7 +263,8 @@ impl Drop for EchoGuard {
 
 fn render_keys(keys: &[TargetKey]) -> String {
     let rows = keys.iter().map(|key| {
-        let has_it: Vec<String> = key.nodes.iter().filter(|node| node.has_it).map(|node| node.id.to_string()).collect();
+        let nodes_with_key: Vec<String> =
+            key.nodes.iter().filter(|node| node.has_it).map(|node| node.id.to_string()).collect();
         let others = key.nodes.iter().filter_map(|node| Some(format!("{}: {}", node.id, node.why.as_ref()?)));
         let others: Vec<String> = others.collect();
         [
@@ -273,7 +274,7 @@ fn render_keys(keys: &[TargetKey]) -> String {
             text_cell(key.set_at.as_str()),
             text_cell(key.by.as_str()),
             text_cell(key.fallback_until.as_deref()),
-            text_cell(has_it.join(",").as_str()),
+            text_cell(nodes_with_key.join(",").as_str()),
             text_cell(others.join("; ").as_str()),
         ]
     });

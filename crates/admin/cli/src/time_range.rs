@@ -34,14 +34,14 @@ impl TimeRangeArgs {
 pub(super) async fn call_with_spinner<R: serde::de::DeserializeOwned>(
     context: &Context,
     request: admin_api::Request<R>,
-    doing: &'static str,
+    message: &'static str,
 ) -> Result<admin_api::Response<R>, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
     // An invalid template only affects the appearance.
     bar.set_style(
         ProgressStyle::with_template("{spinner} {msg}  {elapsed}").unwrap_or_else(|_| ProgressStyle::default_spinner()),
     );
-    bar.set_message(doing);
+    bar.set_message(message);
     bar.enable_steady_tick(Duration::from_millis(200));
     let response = context.client.call_slow(request).await;
     bar.finish_and_clear();

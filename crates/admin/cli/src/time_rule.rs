@@ -56,11 +56,12 @@ pub(super) struct SetArgs {
 
 /// Parses `SCOPE.SETTING=VALUE`. A model name in the scope can contain dots.
 fn setting(text: &str) -> Result<(String, String, Value), String> {
-    let wrong = || "expected SCOPE.SETTING=VALUE, e.g. gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
-    let (place, value) = text.rsplit_once('=').ok_or_else(wrong)?;
-    let (of, key) = place.rsplit_once('.').filter(|(of, key)| !of.is_empty() && !key.is_empty()).ok_or_else(wrong)?;
+    let invalid = || "expected SCOPE.SETTING=VALUE, e.g. gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
+    let (path, value) = text.rsplit_once('=').ok_or_else(invalid)?;
+    let (scope, key) =
+        path.rsplit_once('.').filter(|(scope, key)| !scope.is_empty() && !key.is_empty()).ok_or_else(invalid)?;
     let value = super::limits::count(value).map_or_else(|_| Value::from(value), Value::from);
-    Ok((of.to_owned(), key.to_owned(), value))
+    Ok((scope.to_owned(), key.to_owned(), value))
 }
 
 impl SetArgs {
@@ -153,17 +154,17 @@ fn event(name: &str) -> &str {
 
 fn format_next_event(view: &Schedule) -> String {
     match (&view.next, &view.next_at) {
-        (Some(what), Some(at)) => format!("{} {}", event(what), text_cell(at.as_str())),
+        (Some(next_event), Some(at)) => format!("{} {}", event(next_event), text_cell(at.as_str())),
         _ => "-".to_owned(),
     }
 }
 
 /// Formats a schedule's settings in command-line syntax.
 fn settings(lines: &[ScheduledSettings]) -> String {
-    let of = |line: &ScheduledSettings| line.get("of").map(cell).unwrap_or_default();
+    let scope = |line: &ScheduledSettings| line.get("of").map(cell).unwrap_or_default();
     let values = lines.iter().flat_map(|line| {
         let values = line.iter().filter(|(key, _)| *key != "of");
-        values.map(move |(key, value)| format!("{}.{key}={}", of(line), cell(value)))
+        values.map(move |(key, value)| format!("{}.{key}={}", scope(line), cell(value)))
     });
     values.collect::<Vec<_>>().join(" ")
 }
@@ -195,8 +196,8 @@ mod tests {
         assert_eq!((&body["set"], &body["days"], &body["time_zone"]), (&set, &json!(["mon-thu", "sun"]), &Value::Null));
         let shown = settings(&serde_json::from_value::<Vec<ScheduledSettings>>(set).unwrap());
         assert_eq!(shown, "gpt-4.1.max_concurrent=8 gpt-4.1.max_rpm=600 key:batch.budget_usd=2.5");
-        for wrong in ["gpt-4", "max_rpm=5", ".max_rpm=5", "gpt-4.=5"] {
-            assert!(setting(wrong).is_err(), "{wrong}");
+        for invalid in ["gpt-4", "max_rpm=5", ".max_rpm=5", "gpt-4.=5"] {
+            assert!(setting(invalid).is_err(), "{invalid}");
         }
     }
 

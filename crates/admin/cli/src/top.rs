@@ -129,9 +129,9 @@ impl Overview {
                 "tokligence_capacity_utilization" => {
                     let model = sample.label("model");
                     let dimension = sample.label("dimension");
-                    let of_model = self.utilization.entry(model.unwrap_or_default().to_owned()).or_default();
+                    let model_utilization = self.utilization.entry(model.unwrap_or_default().to_owned()).or_default();
                     // Each node knows the total from the ledger, and its own share more precisely.
-                    let used = of_model.entry(dimension.unwrap_or_default().to_owned()).or_default();
+                    let used = model_utilization.entry(dimension.unwrap_or_default().to_owned()).or_default();
                     *used = used.max(sample.value);
                 }
                 "tokligence_circuit_breaker_state" => {

@@ -315,10 +315,10 @@ async fn show(context: &Context, id: &str) -> Result<(), Failure> {
     let id = id.trim();
     let found = context.client.call(usage::GET_REQUEST.request().at(id)).await;
     let found = found.map_err(|failure| match failure {
-        Failure::Refused(why) => Failure::Refused(format!(
+        Failure::Refused(message) => Failure::Refused(format!(
             "{}. Requests that are still running or that the gateway rejected have no usage record. To find out \
              what happened, run `gateway why {}`.",
-            why.trim_end_matches('.'),
+            message.trim_end_matches('.'),
             sanitize(id)
         )),
         other => other,

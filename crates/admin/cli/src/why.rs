@@ -43,10 +43,10 @@ impl WhyArgs {
                 ExplainRequestQuery { id: None, key: self.words.first().cloned(), at },
             )
         };
-        let own = || explanations::EXPLAIN_OWN.with_query(&own_query);
-        let request = if is_own { own() } else { explanations::EXPLAIN.with_query(&admin_query) };
+        let own_request = || explanations::EXPLAIN_OWN.with_query(&own_query);
+        let request = if is_own { own_request() } else { explanations::EXPLAIN.with_query(&admin_query) };
         let explanation = match context.client.call(request).await {
-            Err(Failure::NotAllowed(message)) if !is_own => match context.client.call(own()).await {
+            Err(Failure::NotAllowed(message)) if !is_own => match context.client.call(own_request()).await {
                 Err(Failure::NotAllowed(_)) => return Err(Failure::NotAllowed(message)),
                 other => other?,
             },

@@ -199,10 +199,10 @@ impl Admin {
         self.fetch(request).await.map_err(|error| self.add_notice(error.message)).ok()
     }
 
-    fn add_notice(&self, trouble: String) {
-        let mut troubles = self.troubles.lock();
-        if !troubles.contains(&trouble) {
-            troubles.push(trouble);
+    fn add_notice(&self, notice: String) {
+        let mut notices = self.troubles.lock();
+        if !notices.contains(&notice) {
+            notices.push(notice);
         }
     }
 

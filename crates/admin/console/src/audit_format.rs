@@ -10,34 +10,34 @@ pub fn describe_change(detail: &Value) -> String {
 }
 
 fn describe_fields(detail: &Value, before: &Value) -> String {
-    let mut said = Vec::new();
+    let mut parts = Vec::new();
     for (name, value) in detail.as_object().into_iter().flatten() {
         match value {
             Value::Object(_) if name == "before" => {}
-            Value::Object(_) => said.push(describe_fields(value, before)),
+            Value::Object(_) => parts.push(describe_fields(value, before)),
             Value::Null => {}
             Value::Number(number) => {
                 let now = number.as_i64().unwrap_or(i64::MAX);
-                let (of, shown) = format_number(name, now, detail);
+                let (label, shown) = format_number(name, now, detail);
                 let was = before[name].as_i64().filter(|was| ![0, now].contains(was));
                 match (now, was.map(|was| format_number(name, was, detail).1)) {
                     (0, None) => {}
-                    (0, Some(was)) => said.push(format!("{of} none (was {was})")),
-                    (_, Some(was)) => said.push(format!("{of} {shown} (was {was})")),
-                    (_, None) => said.push(format!("{of} {shown}")),
+                    (0, Some(was)) => parts.push(format!("{label} none (was {was})")),
+                    (_, Some(was)) => parts.push(format!("{label} {shown} (was {was})")),
+                    (_, None) => parts.push(format!("{label} {shown}")),
                 }
             }
-            Value::String(quota) if name == "quota" => said.push(quota_name(quota)),
+            Value::String(quota) if name == "quota" => parts.push(quota_name(quota)),
             Value::Array(all) if all.is_empty() => {}
             // An ID means nothing to a reader.
             Value::String(id) if id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-                said.push(format!("{} set", quota_name(name)));
+                parts.push(format!("{} set", quota_name(name)));
             }
-            other => said.push(format!("{} {}", quota_name(name), text(other))),
+            other => parts.push(format!("{} {}", quota_name(name), text(other))),
         }
     }
-    said.retain(|one| !one.is_empty());
-    said.join(", ")
+    parts.retain(|one| !one.is_empty());
+    parts.join(", ")
 }
 
 /// Returns the label and the formatted value of a numeric field.

@@ -129,7 +129,7 @@ fn undo(view: &View, event: &AuditEntry, guardrail_version: Option<u64>) -> Mark
         .collect();
     let was_created = event.detail.get("before").is_some_and(Value::is_null);
     let call = match kind.as_str() {
-        // Only the latest change to the firewall rules can be undone.
+        // Only the latest change to the guardrail rules can be undone.
         "firewall" if guardrail_version.is_some_and(|version| event.detail["version"] == version) => {
             return button(
                 view,

@@ -14,9 +14,9 @@ pub(crate) async fn section(view: &View, kind: &str, id: &str) -> Markup {
         return html! {};
     }
     let caches = view.admin.get(caches::LIST.request()).await.unwrap_or_default().caches;
-    let own = caches.iter().find(|cache| cache.scope == scope);
+    let scope_cache = caches.iter().find(|cache| cache.scope == scope);
     html! { section { h2 { "Response cache" }
-        @if let Some(cache) = own {
+        @if let Some(cache) = scope_cache {
             p { (count(cache.answers)) " responses cached since " (time(&cache.begun_at)) ". Each is served for "
                 (cache.ttl_s) " seconds, at " (cache.price_percent) "% of its price." }
             div.row {
@@ -28,7 +28,7 @@ pub(crate) async fn section(view: &View, kind: &str, id: &str) -> Markup {
             (field("TTL (seconds)", "ttl_s:count", "86400"))
             (field("Price of a cache hit (%)", "price_percent:count", "0"))
             (field("Models", "models:texts", "all"))
-            button { @if own.is_some() { "Save and clear cache" } @else { "Enable cache" } }
+            button { @if scope_cache.is_some() { "Save and clear cache" } @else { "Enable cache" } }
         } }))
     } }
 }

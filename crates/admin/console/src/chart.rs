@@ -3,19 +3,19 @@
 use maud::{Markup, html};
 
 /// Renders a gauge of how much of a limit is used and how much is reserved by running requests.
-pub(crate) fn gauge(used: u64, held: u64, limit: u64) -> Markup {
+pub(crate) fn gauge(used: u64, reserved: u64, limit: u64) -> Markup {
     let percent = |part: u64| if limit == 0 { 0.0 } else { (part as f64 * 100.0 / limit as f64).min(100.0) };
-    let taken = percent(used.saturating_add(held));
+    let committed_percent = percent(used.saturating_add(reserved));
     let used = percent(used);
-    let colour = match taken {
+    let colour = match committed_percent {
         100.0.. => "bad",
         80.0.. => "warn",
         _ => "fine",
     };
     let width = |percent: f64| format!("{percent:.1}");
     html! {
-        svg.level viewBox="0 0 100 6" preserveAspectRatio="none" role="img" aria-label=(format!("{taken:.0}% used")) {
-            rect.held width=(width(taken)) height="6" {}
+        svg.level viewBox="0 0 100 6" preserveAspectRatio="none" role="img" aria-label=(format!("{committed_percent:.0}% used")) {
+            rect.held width=(width(committed_percent)) height="6" {}
             rect class=(colour) width=(width(used)) height="6" {}
         }
     }

@@ -43,19 +43,19 @@ pub(crate) async fn prompt_for(
     path: &str,
     body: &Map<String, Value>,
 ) -> Option<String> {
-    let (list, which) = path.strip_prefix('/')?.split_once('/')?;
+    let (list, item) = path.strip_prefix('/')?.split_once('/')?;
     let decode = |segment: &str| percent_decode_str(segment).decode_utf8_lossy().into_owned();
     let is_delete = *method == Method::DELETE;
     if list == "me" && is_delete {
         return Some("All requests with this key will be rejected. This cannot be undone.".to_owned());
     }
-    if let ("users", Some(id)) = (list, which.strip_suffix("/forget")) {
+    if let ("users", Some(id)) = (list, item.strip_suffix("/forget")) {
         return Some(format!(
             "This permanently deletes the user and erases their personal data. Usage totals are kept.{}",
             keys(admin, &decode(id)).await
         ));
     }
-    if let ("quotas", Some((kind, id)), Some(models)) = (list, which.split_once(':'), body.get("models")) {
+    if let ("quotas", Some((kind, id)), Some(models)) = (list, item.split_once(':'), body.get("models")) {
         let calls = recent_requests(admin, kind, id)
             .await
             .filter(|calls| *calls > 0 && is_lowered(&Limits::default(), body))?;
@@ -75,16 +75,16 @@ pub(crate) async fn prompt_for(
         return price_prompt(admin, path, body).await;
     }
     if list == "pools" && *method == Method::PUT {
-        return pool_prompt(admin, &decode(which), body).await;
+        return pool_prompt(admin, &decode(item), body).await;
     }
     if let Some(kind) = TenantKind::parse_plural(list) {
-        if which.contains('/') {
+        if item.contains('/') {
             return None;
         }
-        return tenant_prompt(admin, kind, &decode(which), is_delete, body).await;
+        return tenant_prompt(admin, kind, &decode(item), is_delete, body).await;
     }
     if list == "models" && is_delete {
-        let name = decode(which);
+        let name = decode(item);
         let calls = recent_requests(admin, "model", &name).await;
         let calls = calls.map_or_else(|| "an unknown number of requests".to_owned(), |calls| plural(calls, "request"));
         return Some(format!(
@@ -181,9 +181,9 @@ async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> O
 /// Describes which keys stop working when a user is deleted, and which keep working.
 async fn keys(admin: &Admin, id: &str) -> String {
     let Ok(keys) = admin.fetch(users::LIST_KEYS.request().at(id)).await else { return String::new() };
-    let [stop, stay] =
+    let [revoked, kept] =
         [keys.stop, keys.stay].map(|keys| list_or_dash(&keys.into_iter().map(|key| key.name).collect::<Vec<_>>()));
-    format!(" Keys that will stop working: {stop}. Team keys that will keep working: {stay}.")
+    format!(" Keys that will stop working: {revoked}. Team keys that will keep working: {kept}.")
 }
 
 /// Returns whether a change adds a limit or lowers an existing limit.

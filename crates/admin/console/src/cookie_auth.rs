@@ -55,8 +55,8 @@ pub(crate) fn random() -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn decrypt_ticket(sealer: &Cipher, ticket: &str) -> Option<SessionTicket> {
-    let text = sealer.decrypt(ticket)?;
+fn decrypt_ticket(cipher: &Cipher, ticket: &str) -> Option<SessionTicket> {
+    let text = cipher.decrypt(ticket)?;
     let mut parts = text.split(' ');
     let expires_at = parts.next()?.parse::<u64>().ok()?.saturating_mul(1_000_000);
     let bearer = parts.next()?.to_owned();
@@ -81,9 +81,9 @@ impl CookieAuth {
         self.cookies.encrypt(text)
     }
 
-    /// Decrypts a value that `seal` encrypted.
-    pub(crate) fn decrypt(&self, sealed: &str) -> Option<String> {
-        self.cookies.decrypt(sealed)
+    /// Decrypts a value that [`Self::encrypt`] encrypted.
+    pub(crate) fn decrypt(&self, encrypted: &str) -> Option<String> {
+        self.cookies.decrypt(encrypted)
     }
 
     /// Returns the session from the request's cookie, if it is valid.
@@ -141,19 +141,19 @@ pub(crate) fn is_same_origin(headers: &HeaderMap, uri: &Uri) -> bool {
 pub(crate) fn page<'a>(
     console: &'a Console,
     request: &Request,
-    why: Option<&'a str>,
+    error_message: Option<&'a str>,
 ) -> impl Future<Output = Response> + Send + use<'a> {
     let to = request.uri().path_and_query().map_or("/console", |to| to.as_str());
     let to = if to.starts_with("/console/sign") { "/console" } else { safe_redirect(to) }.to_owned();
-    async move { render_sign_in(console, &to, why, StatusCode::UNAUTHORIZED).await }
+    async move { render_sign_in(console, &to, error_message, StatusCode::UNAUTHORIZED).await }
 }
 
-async fn render_sign_in(console: &Console, to: &str, why: Option<&str>, status: StatusCode) -> Response {
+async fn render_sign_in(console: &Console, to: &str, error_message: Option<&str>, status: StatusCode) -> Response {
     let issuers = console.issuers().await;
     let body = html! {
         form.door method="post" action="/console/sign-in" data-plain {
             h1 { "Tokligence Gateway" }
-            @if let Some(why) = why { p.bad role="alert" { (why) } }
+            @if let Some(error_message) = error_message { p.bad role="alert" { (error_message) } }
             @for issuer in &issuers {
                 @let name = &issuer.name;
                 a.button.main href=(format!("/console/sign-in/{}?to={}", url_segment(name), url_segment(to))) { "Sign in with " (name) }
@@ -183,18 +183,18 @@ pub(crate) async fn sign_in(
     let is_https = is_https(request.headers());
     let fields = match form::read(request, SIGN_IN_FORM_BYTES_MAX).await {
         Ok(fields) => fields,
-        Err(refused) => return refused.into_response(),
+        Err(error) => return error.into_response(),
     };
-    let mut said = SignInForm::default();
+    let mut form = SignInForm::default();
     for (name, value) in fields {
         match name.as_str() {
-            "key" => value.trim().clone_into(&mut said.key),
-            "to" => said.to = value,
+            "key" => value.trim().clone_into(&mut form.key),
+            "to" => form.to = value,
             _ => {}
         }
     }
-    let admin = Admin::new(console.routes.clone(), console.known.clone(), said.key.clone(), caller);
-    let to = safe_redirect(&said.to);
+    let admin = Admin::new(console.routes.clone(), console.known.clone(), form.key.clone(), caller);
+    let to = safe_redirect(&form.to);
     match admin.call(me::GET.request()).await {
         Ok(me) => {
             // A key without the `admin` scope cannot use admin routes, regardless of its user's role.
@@ -206,16 +206,16 @@ pub(crate) async fn sign_in(
             if role.is_some()
                 && let Err(wait_s) = console.sign_ins.count(account, boot_us())
             {
-                let why = format!("You have signed in too often. Try again in {} min.", wait_s.div_ceil(60));
-                let page = render_sign_in(&console, to, Some(&why), StatusCode::TOO_MANY_REQUESTS).await;
+                let message = format!("You have signed in too often. Try again in {} min.", wait_s.div_ceil(60));
+                let page = render_sign_in(&console, to, Some(&message), StatusCode::TOO_MANY_REQUESTS).await;
                 return ([(RETRY_AFTER, wait_s.to_string())], page).into_response();
             }
-            console.door.start_session(&said.key, role, is_https, to)
+            console.door.start_session(&form.key, role, is_https, to)
         }
         Err(ConsoleError { status: StatusCode::UNAUTHORIZED, .. }) => {
             render_sign_in(&console, to, Some("This key is not valid."), StatusCode::UNAUTHORIZED).await
         }
-        Err(refused) => render_sign_in(&console, to, Some(&refused.message), refused.status).await,
+        Err(error) => render_sign_in(&console, to, Some(&error.message), error.status).await,
     }
 }
 
@@ -254,34 +254,34 @@ mod tests {
 
     #[test]
     fn a_cookie_is_valid_only_for_its_lifetime_and_admin_key() {
-        let door = CookieAuth::new("secret");
+        let auth = CookieAuth::new("secret");
         let cookie = |ticket: String| headers(&[("cookie", &format!("a=b; {COOKIE_NAME}={ticket}"))]);
-        let opened = |ticket: String| door.session(&cookie(ticket)).map(|opened| (opened.bearer, opened.role));
-        assert_eq!(opened(door.ticket("adm_1", None, 60)), Some(("adm_1".into(), None)));
-        assert_eq!(opened(door.ticket("adm_1", Some("auditor"), 60)), Some(("adm_1".into(), Some("auditor".into()))));
-        assert_eq!(opened(door.ticket("adm_1", None, 0)), None);
+        let opened = |ticket: String| auth.session(&cookie(ticket)).map(|opened| (opened.bearer, opened.role));
+        assert_eq!(opened(auth.ticket("adm_1", None, 60)), Some(("adm_1".into(), None)));
+        assert_eq!(opened(auth.ticket("adm_1", Some("auditor"), 60)), Some(("adm_1".into(), Some("auditor".into()))));
+        assert_eq!(opened(auth.ticket("adm_1", None, 0)), None);
         assert_eq!(opened(CookieAuth::new("other").ticket("adm_1", None, 60)), None);
-        assert!(door.session(&headers(&[])).is_none());
-        let from_earlier_release = door.encrypt(&format!("{} adm_1", wall_us() / 1_000_000 + 60));
+        assert!(auth.session(&headers(&[])).is_none());
+        let from_earlier_release = auth.encrypt(&format!("{} adm_1", wall_us() / 1_000_000 + 60));
         assert_eq!(opened(from_earlier_release), Some(("adm_1".into(), None)));
     }
 
     #[test]
     fn a_link_is_not_a_cookie_and_a_cookie_is_not_a_link() {
-        let door = CookieAuth::new("secret");
+        let auth = CookieAuth::new("secret");
         let link = link(([127, 0, 0, 1], 1).into(), "secret");
         let link = link.rsplit('/').next().unwrap();
-        assert!(decrypt_ticket(&door.links, link).is_some() && decrypt_ticket(&door.cookies, link).is_none());
-        assert!(decrypt_ticket(&door.links, &door.ticket("secret", None, 60)).is_none());
+        assert!(decrypt_ticket(&auth.links, link).is_some() && decrypt_ticket(&auth.cookies, link).is_none());
+        assert!(decrypt_ticket(&auth.links, &auth.ticket("secret", None, 60)).is_none());
     }
 
     #[test]
     fn each_session_has_one_identity() {
-        let door = CookieAuth::new("secret");
-        let session = |ticket: &str| decrypt_ticket(&door.cookies, ticket).unwrap().session.hash;
-        let ticket = door.ticket("adm_1", None, 60);
+        let auth = CookieAuth::new("secret");
+        let session = |ticket: &str| decrypt_ticket(&auth.cookies, ticket).unwrap().session.hash;
+        let ticket = auth.ticket("adm_1", None, 60);
         assert_eq!(session(&ticket), session(&ticket.to_uppercase()));
-        assert_ne!(session(&ticket), session(&door.ticket("adm_1", None, 60)));
+        assert_ne!(session(&ticket), session(&auth.ticket("adm_1", None, 60)));
     }
 
     #[test]

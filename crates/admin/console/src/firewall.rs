@@ -112,7 +112,7 @@ fn forms(view: &View, rules: Option<&GuardrailList>) -> Markup {
             label { (label) select name=(name) { @for one in options { option value=(one) { @if one.is_empty() { "unchanged" } @else { (one) } } } } }
         }
     };
-    let does = html! {
+    let mode_fields = html! {
         (choice("Mode", "mode", &["monitor", "redact", "enforce", "disabled"]))
         (field("Scope", "for", "all requests, or team:NAME, key:NAME"))
         (choice("Images and PDFs in enforce mode", "unreadable", &["", "pass", "refuse"]))
@@ -121,7 +121,7 @@ fn forms(view: &View, rules: Option<&GuardrailList>) -> Markup {
         std::iter::once("all").chain(items(rules, |list| &list.rules).iter().map(|rule| rule.name.as_str())).collect();
     html! {
         section { h2 { "Set a rule" } (form(view, SET_RULE_ROUTE, &html! {
-            div.fields { (choice("Rule", "_of", &names)) (does) (field("Exceptions", "allow:texts", "unchanged, or *@example.com")) }
+            div.fields { (choice("Rule", "_of", &names)) (mode_fields) (field("Exceptions", "allow:texts", "unchanged, or *@example.com")) }
             button.main { "Save rule" }
         })) }
         section { h2 { "Add a coding agent" } (form(view, SETTINGS_ROUTE, &html! {
@@ -132,7 +132,7 @@ fn forms(view: &View, rules: Option<&GuardrailList>) -> Markup {
         @if view.is_root() { section { h2 { "Add an external guardrail" } (form(view, SET_RULE_ROUTE, &html! {
             div.fields {
                 label { "Rule name" input name="_of" placeholder="names" autocomplete="off" required; }
-                (does)
+                (mode_fields)
                 (field("tokligence-names URL", "names", "http://127.0.0.1:5002"))
                 (field("Or Azure Prompt Shields URL", "prompt_shields", "https://NAME.cognitiveservices.azure.com"))
                 (field("Or Bedrock guardrail", "bedrock_guardrail", "ARN"))

@@ -9,7 +9,7 @@ use http::StatusCode;
 /// The names and values of a form's fields, in order.
 pub(crate) type Fields = Vec<(String, String)>;
 
-/// The most fields in a form. A parsed field takes about 50 times the size of the shortest one.
+/// The maximum number of fields in a form. A parsed field takes about 50 times the size of the shortest one.
 const FIELDS_MAX: usize = 1_000;
 
 /// Reads a URL-encoded form of at most `bytes_max` bytes.

@@ -27,7 +27,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use store::identity::nano_usd;
 
-/// The largest form. The longest field is a firewall word list.
+/// The maximum size of a form. The longest field is a guardrail word list.
 const FORM_BYTES_MAX: usize = 2 << 20;
 
 /// The total size of a form's `json` fields, which take about a hundred times as much memory once parsed.
@@ -39,18 +39,18 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     };
     let fields = match form::read(request, FORM_BYTES_MAX).await {
         Ok(fields) => fields,
-        Err(refused) => return refused.into_response(),
+        Err(form_error) => return form_error.into_response(),
     };
-    let said = |name: &str| fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim());
-    let back = safe_redirect(said("_back")).to_owned();
-    let (method, path) = said("_call").split_once(' ').unwrap_or_default();
+    let field_value = |name: &str| fields.iter().find(|field| field.0 == name).map_or("", |field| field.1.trim());
+    let back = safe_redirect(field_value("_back")).to_owned();
+    let (method, path) = field_value("_call").split_once(' ').unwrap_or_default();
     let method = method.to_uppercase().parse::<Method>().unwrap_or_default();
-    let path = path.replacen('*', &url_segment(said("_of")), 1);
+    let path = path.replacen('*', &url_segment(field_value("_of")), 1);
     let body = match body(&fields) {
         Ok(body) => body,
         Err(problem) => return ConsoleError::invalid(problem).into_response(),
     };
-    if said("_sure").is_empty() {
+    if field_value("_sure").is_empty() {
         // Prefer the preview, which is more informative than a request count.
         let question = match preview::for_change(&admin, &method, &path, &body).await {
             None => {
@@ -78,11 +78,12 @@ pub(crate) async fn submit(State(console): State<Console>, request: Request) -> 
     {
         return test_results_page(&tried, &back).into_response();
     }
-    Redirect::to(if said("_then").is_empty() { &back } else { safe_redirect(said("_then")) }).into_response()
+    Redirect::to(if field_value("_then").is_empty() { &back } else { safe_redirect(field_value("_then")) })
+        .into_response()
 }
 
 fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
-    let said = |name: &str| fields.iter().find(|field| field.0 == name).map(|field| field.1.trim());
+    let field_value = |name: &str| fields.iter().find(|field| field.0 == name).map(|field| field.1.trim());
     let json_fields = fields.iter().filter(|(name, _)| name.ends_with(":json"));
     if json_fields.map(|(_, value)| value.len()).sum::<usize>() > JSON_BYTES_MAX {
         return Err(
@@ -90,7 +91,7 @@ fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
         );
     }
     let mut body = Map::new();
-    if let (Some(name), Some(value)) = (said("_name"), said("_value")) {
+    if let (Some(name), Some(value)) = (field_value("_name"), field_value("_value")) {
         let kind = if name.contains("nano_usd") { "dollars" } else { "count" };
         body.insert(name.to_owned(), parse_field(name, kind, value)?);
     }
@@ -208,7 +209,7 @@ mod tests {
 
     #[test]
     fn fields_become_the_body_of_a_call() {
-        let said = parse_body(&[
+        let parsed = parse_body(&[
             ("_call", "post /keys"),
             ("name", " a b "),
             ("team", ""),
@@ -223,7 +224,7 @@ mod tests {
             "name": "a b", "tokens_per_day": 200_000, "budget_nano_usd": 2_500_000_000_u64, "set": { "base_url": "http://a/v1" },
             "models": ["a", "b"], "expires_in_s": 172_800, "new": true,
         });
-        assert_eq!(Value::from(said.unwrap()), expected);
+        assert_eq!(Value::from(parsed.unwrap()), expected);
         assert_eq!(Value::from(parse_body(&[("_name", "rpm"), ("_value", "0")]).unwrap()), json!({ "rpm": 0 }));
         assert!(
             parse_body(&[("_name", "rpm"), ("_value", "1,5")]).unwrap_err().contains("`1,5` is not a whole number")

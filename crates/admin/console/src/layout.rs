@@ -28,8 +28,8 @@ impl Page {
         Self { above, ..self }
     }
 
-    pub(crate) fn with_static(self, still: Markup) -> Self {
-        Self { still, ..self }
+    pub(crate) fn with_static(self, static_part: Markup) -> Self {
+        Self { still: static_part, ..self }
     }
 
     pub(crate) fn refresh_every(self, every_s: u64) -> Self {
@@ -84,7 +84,7 @@ pub(crate) fn bare_page(title: &str, body: &Markup) -> Html<String> {
 }
 
 pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
-    let here = view.parts.first().map_or("", String::as_str);
+    let current_path = view.parts.first().map_or("", String::as_str);
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         nav aria-label="Pages" {
@@ -97,7 +97,7 @@ pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
             }
             @for (path, name) in view.menu() {
                 @let address = if path.is_empty() { "/console".to_owned() } else { format!("/console/{path}") };
-                a href=(address) aria-current=[(path == here).then_some("page")] { (name) }
+                a href=(address) aria-current=[(path == current_path).then_some("page")] { (name) }
             }
             form method="post" action="/console/sign-out" data-plain { button.link { "Sign out" } }
         }
@@ -153,9 +153,9 @@ pub(crate) fn items<'a, R, T>(response: Option<&'a R>, list: impl FnOnce(&'a R) 
 }
 
 /// Renders a form that calls an admin route and returns to the page. A field's name gives its type after a colon: see
-/// [`crate::call`].
+/// [`crate::form_submit`].
 ///
-/// Read-only users see only the forms that `View::may_call` allows, such as the forms for their own keys.
+/// Read-only users see only the forms that `View::can_call` allows, such as the forms for their own keys.
 pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     if !view.can_call(call) {
         return html! {};

@@ -84,8 +84,8 @@ pub(crate) struct Caller(Extensions);
 ///
 /// `C` is the request extension from which the admin routes learn a request's origin. Times are shown in the calendar's
 /// time zone.
-pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, door: CookieAuth, calendar: Calendar) -> Router {
-    let console = Console { routes, door: Arc::new(door), known: Arc::default(), sign_ins: Arc::default(), calendar };
+pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth, calendar: Calendar) -> Router {
+    let console = Console { routes, door: Arc::new(auth), known: Arc::default(), sign_ins: Arc::default(), calendar };
     Router::new()
         .route("/console", get(serve_page))
         .route("/console/", get(serve_page))
@@ -146,7 +146,7 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
             live::event(&view, &page, last_seen).into_response()
         }
         Ok(page) => layout::full_page(&view, page).into_response(),
-        Err(refused) => refused.into_response(),
+        Err(error) => error.into_response(),
     }
 }
 
@@ -201,9 +201,9 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
 impl Console {
     /// Returns an admin client for the signed-in user, and the user's role.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
-        let opened = self.door.session(request.headers())?;
+        let ticket = self.door.session(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
-        caller.0.insert(opened.session);
-        Some((Admin::new(self.routes.clone(), self.known.clone(), opened.bearer, caller), opened.role))
+        caller.0.insert(ticket.session);
+        Some((Admin::new(self.routes.clone(), self.known.clone(), ticket.bearer, caller), ticket.role))
     }
 }

@@ -12,7 +12,7 @@ use admin_api::models::definitions::ModelTarget;
 use admin_api::spend::usage::{self, ListUsageQuery, UsageRecordList};
 use maud::{Markup, html};
 
-/// The number of recent calls that the queue times are computed from.
+/// The number of recent attempts that the queue times are computed from.
 const LAST_CALLS: u64 = 200;
 
 pub(crate) async fn section(view: &View, name: &str, model_targets: &[ModelTarget]) -> Markup {

@@ -101,7 +101,7 @@ pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, Console
         view.admin.get(prices::LIST.request())
     );
     let (replicas, guarantees) = crate::replicas::parts(view, name, &model).await;
-    let is_ours = model.summary.from != "file";
+    let is_added = model.summary.from != "file";
     let settings = |table: &JsonObject| -> Markup {
         let all = table.iter().filter(|(key, _)| *key != "targets");
         html! { dl { @for (key, value) in all { dt { (quota_name(key)) } dd { (text(value)) } } } }
@@ -119,7 +119,7 @@ pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, Console
         ("rpm", "Requests per minute"),
         ("concurrent", "Concurrent requests"),
     ];
-    let still = html! {
+    let static_part = html! {
         (guarantees)
         section { h2 { "Limits" } (form(view, &format!("put /pools/{}", url_segment(name)), &html! {
             div.fields { @for (name, label) in limits { (field(label, &format!("{name}:count"), "unchanged")) } }
@@ -127,15 +127,15 @@ pub(crate) async fn detail_page(view: &View, name: &str) -> Result<Page, Console
         })) }
         (crate::model_price::forms(view, name))
         section { h2 { "Targets" }
-            @if is_ours { (targets(view, &path, &model)) }
+            @if is_added { (targets(view, &path, &model)) }
             @else { p.quiet { "This model is defined in the configuration file. Edit its targets there." } }
         }
         section { h2 { "Test or delete" } div.row {
             (button(view, &format!("post {path}"), &[], "Test model"))
-            @if is_ours { (button(view, &format!("delete {path}"), &[("_then", "/console/models")], "Delete model")) }
+            @if is_added { (button(view, &format!("delete {path}"), &[("_then", "/console/models")], "Delete model")) }
         } }
     };
-    Ok(Page::new(name, live).with_static(still).refresh_every(5))
+    Ok(Page::new(name, live).with_static(static_part).refresh_every(5))
 }
 
 /// Renders the buttons that delete a model's targets, and the form that adds a target.

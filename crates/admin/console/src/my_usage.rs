@@ -13,8 +13,8 @@ use admin_api::limits::quotas::QuotaStatus;
 use maud::{Markup, html};
 
 pub(crate) async fn page(view: &View) -> Page {
-    if let Some(asked) = view.param("why") {
-        return explanation_page(view, asked).await;
+    if let Some(id_or_time) = view.param("why") {
+        return explanation_page(view, id_or_time).await;
     }
     let me = view.admin.get(me::GET.request()).await;
     let models = models(me.as_ref());

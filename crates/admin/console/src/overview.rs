@@ -125,11 +125,11 @@ fn quotas(view: &View, near: Option<&QuotaList>) -> Markup {
         let name = entry.name.as_ref().unwrap_or(&entry.scope);
         let address = format!("/console/people/{}", url_segment(&entry.scope));
         entry.quotas.iter().chain(entry.model_quotas.iter().flatten()).filter_map(move |quota| {
-            let taken = quota.used + quota.pending;
-            let is_near = quota.limit > 0 && u128::from(taken) * 100 >= u128::from(quota.limit) * 80;
+            let committed = quota.used + quota.pending;
+            let is_near = quota.limit > 0 && u128::from(committed) * 100 >= u128::from(quota.limit) * 80;
             is_near.then(|| vec![
                 html! { a href=(address) { (name) } " " span.small { (kind) } },
-                html! { (gauge(quota.used, quota.pending, quota.limit)) span.small { (amount(&quota.quota, taken)) " of " (amount(&quota.quota, quota.limit)) } },
+                html! { (gauge(quota.used, quota.pending, quota.limit)) span.small { (amount(&quota.quota, committed)) " of " (amount(&quota.quota, quota.limit)) } },
                 html! { (quota_title(quota)) },
                 time_or_dash(quota.resets_at.as_ref()),
                 increase_button(view, &entry.scope, quota),

@@ -9,12 +9,12 @@ use maud::html;
 pub(crate) async fn page(view: &View) -> Page {
     let models = view.admin.get(definitions::LIST.request()).await.unwrap_or_default().models;
     let names: Vec<String> = models.into_iter().map(|model| model.summary.name).collect();
-    let asked = view.param("model");
+    let requested = view.param("model");
     let live = html! {
         form #play data-plain {
             div.fields {
                 label { "Model" select name="model" { @for name in names.iter().filter(|name| !name.contains('*')) {
-                    option selected[asked == Some(name)] { (name) }
+                    option selected[requested == Some(name)] { (name) }
                 } } }
                 label { "API key" input name="key" type="password" autocomplete="off" placeholder="tok_…" required; }
             }

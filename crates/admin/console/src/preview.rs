@@ -26,14 +26,14 @@ pub(crate) async fn for_change(
     path: &str,
     body: &Map<String, Value>,
 ) -> Option<Markup> {
-    let (list, which) = path.strip_prefix('/')?.split_once('/')?;
+    let (list, item) = path.strip_prefix('/')?.split_once('/')?;
     let is_limit = |name: &String| {
         LIMITS.iter().any(|row| row.name == name)
             || ["tier", "priority", "priority_ceiling", "soft_quotas"].contains(&name.as_str())
     };
     let changes_limit = match list {
         "pools" | "time-rules" => true,
-        "keys" | "users" | "teams" | "quotas" | "profiles" => !which.contains('/') && body.keys().any(is_limit),
+        "keys" | "users" | "teams" | "quotas" | "profiles" => !item.contains('/') && body.keys().any(is_limit),
         _ => false,
     };
     if !changes_limit {
@@ -52,11 +52,11 @@ pub(crate) async fn for_change(
 
 fn render_preview(preview: &Preview) -> Markup {
     let row = |key: &KeyPreview| {
-        let PreviewComparison { today, changed, range, is_close, .. } = &key.comparison;
+        let PreviewComparison { today: baseline, changed, range, is_close, .. } = &key.comparison;
         let compare = |values: [u64; 2], range: Option<[u64; 2]>, format: fn(u64) -> String| {
-            let [today, changed] = values.map(format);
+            let [baseline, changed] = values.map(format);
             html! {
-                @if today == changed { (today) } @else { (today) " → " strong { (changed) } }
+                @if baseline == changed { (baseline) } @else { (baseline) " → " strong { (changed) } }
                 @if let Some([min, max]) = range.map(|range| range.map(format)) {
                     @if !is_close && min != max { " (" (min) " to " (max) ")" }
                 }
@@ -65,9 +65,9 @@ fn render_preview(preview: &Preview) -> Markup {
         let milliseconds = |ms: u64| took(ms.saturating_mul(1_000));
         vec![
             html! { (key.key) },
-            compare([today.refused, changed.refused], Some(range.refused), count),
-            compare([today.wait_median_ms, changed.wait_median_ms], Some(range.wait_median_ms), milliseconds),
-            compare([today.cost_nano_usd, changed.cost_nano_usd], None, money),
+            compare([baseline.refused, changed.refused], Some(range.refused), count),
+            compare([baseline.wait_median_ms, changed.wait_median_ms], Some(range.wait_median_ms), milliseconds),
+            compare([baseline.cost_nano_usd, changed.cost_nano_usd], None, money),
         ]
     };
     let rows: Vec<Vec<Markup>> = preview.keys.iter().take(LINES_MAX).map(row).collect();

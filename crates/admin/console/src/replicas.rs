@@ -39,7 +39,7 @@ pub(crate) async fn parts(view: &View, name: &str, model: &ModelDetails) -> (Mar
         h2 { "Reserved capacity" }
         (table(&["Team", "Share", "Period", "Requests", ""], set.is_some(), &guarantees, &html! { "No capacity is reserved for a team." }))
     };
-    let still = html! {
+    let static_part = html! {
         section { h2 { "Reserve capacity for a team" }
             (form(view, &call, &html! {
                 div.fields {
@@ -53,7 +53,7 @@ pub(crate) async fn parts(view: &View, name: &str, model: &ModelDetails) -> (Mar
             }))
         }
     };
-    (live, still)
+    (live, static_part)
 }
 
 fn replica(replica: &Replica) -> Vec<Markup> {

@@ -45,7 +45,7 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError>
     };
     let is_fixed = is_removed || view.is_read_only() || view.is_lead() && kind == "team";
     let cache = crate::cache::section(view, kind, id).await;
-    let still = html! { @if !is_fixed {
+    let static_part = html! { @if !is_fixed {
         section { h2 { "Change a limit" } (limit_forms(view, &address, tenant.limits())) (profile(view, &address, &tenant, &profiles))
             @if has_budget { (increase_form(view, kind, id)) }
             (model_budget_form(view, kind, id))
@@ -64,7 +64,7 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, ConsoleError>
         } }
     } };
     // Refresh less often, because each refresh aggregates the last hour's usage.
-    Ok(Page::new(tenant.name(), live).with_static(still).refresh_every(10))
+    Ok(Page::new(tenant.name(), live).with_static(static_part).refresh_every(10))
 }
 
 fn scope_summary(tenant: &Tenant) -> Markup {

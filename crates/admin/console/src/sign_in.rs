@@ -52,7 +52,7 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
     };
     let query = request.uri().query().unwrap_or_default();
     let to = base::query::get_with_literal_plus(query, "to");
-    let begun = PendingSignIn {
+    let pending = PendingSignIn {
         issuer,
         state: random(),
         nonce: random(),
@@ -61,24 +61,26 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
         to: safe_redirect(to.as_deref().unwrap_or("/console")).to_owned(),
         until_s: wall_us() / 1_000_000 + TIMEOUT_S,
     };
-    let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&begun.verifier));
-    let asked = [
+    let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&pending.verifier));
+    let parameters = [
         ("response_type", "code"),
         ("client_id", &provider.client_id),
-        ("redirect_uri", &begun.redirect_uri),
+        ("redirect_uri", &pending.redirect_uri),
         ("scope", &provider.scope),
-        ("state", &begun.state),
-        ("nonce", &begun.nonce),
+        ("state", &pending.state),
+        ("nonce", &pending.nonce),
         ("code_challenge", &challenge),
         ("code_challenge_method", "S256"),
     ];
-    let asked: Vec<String> = asked.into_iter().map(|(name, value)| format!("{name}={}", url_segment(value))).collect();
+    let parameters: Vec<String> =
+        parameters.into_iter().map(|(name, value)| format!("{name}={}", url_segment(value))).collect();
     let sign = if endpoint.contains('?') { '&' } else { '?' };
-    let sealed = console.door.encrypt(&json!(begun).to_string());
+    let encrypted = console.door.encrypt(&json!(pending).to_string());
     let secure = if address.starts_with("https:") { "; Secure" } else { "" };
     // Use `SameSite=Lax`, because the browser returns from another site.
-    let cookie = format!("{COOKIE_NAME}={sealed}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={TIMEOUT_S}{secure}");
-    ([(SET_COOKIE, cookie)], Redirect::to(&format!("{endpoint}{sign}{}", asked.join("&")))).into_response()
+    let cookie =
+        format!("{COOKIE_NAME}={encrypted}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={TIMEOUT_S}{secure}");
+    ([(SET_COOKIE, cookie)], Redirect::to(&format!("{endpoint}{sign}{}", parameters.join("&")))).into_response()
 }
 
 /// Completes a sign-in when the browser returns with a code or an error.
@@ -89,9 +91,9 @@ pub(crate) async fn callback(
 ) -> Response {
     let query = request.uri().query().unwrap_or_default();
     let parameter = |name: &str| base::query::get(query, name).map(String::from);
-    let begun = read_cookie(&console, request.headers()).filter(|begun| begun.until_s > wall_us() / 1_000_000);
-    let begun = begun.filter(|begun| parameter("state").as_deref() == Some(&begun.state));
-    let Some(begun) = begun else {
+    let pending = read_cookie(&console, request.headers()).filter(|pending| pending.until_s > wall_us() / 1_000_000);
+    let pending = pending.filter(|pending| parameter("state").as_deref() == Some(&pending.state));
+    let Some(pending) = pending else {
         return cookie_auth::page(
             &console,
             &request,
@@ -100,11 +102,15 @@ pub(crate) async fn callback(
         .await;
     };
     let Some(code) = parameter("code") else {
-        let why = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
-        return cookie_auth::page(&console, &request, Some(&format!("{} did not sign you in: {why}", begun.issuer)))
-            .await;
+        let reason = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
+        return cookie_auth::page(
+            &console,
+            &request,
+            Some(&format!("{} did not sign you in: {reason}", pending.issuer)),
+        )
+        .await;
     };
-    let PendingSignIn { issuer, verifier, redirect_uri, nonce, to, .. } = begun;
+    let PendingSignIn { issuer, verifier, redirect_uri, nonce, to, .. } = pending;
     let is_https = redirect_uri.starts_with("https:");
     let body = SignInRequest { issuer, code, verifier, redirect_uri, nonce };
     let anonymous = crate::admin::Admin::new(console.routes.clone(), console.known.clone(), String::new(), caller);
@@ -121,7 +127,7 @@ pub(crate) async fn callback(
 fn read_cookie(console: &Console, headers: &HeaderMap) -> Option<PendingSignIn> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(';'));
     let mut ours = cookies.filter_map(|one| one.trim().split_once('=')).filter(|(name, _)| *name == COOKIE_NAME);
-    ours.find_map(|(_, sealed)| serde_json::from_str(&console.door.decrypt(sealed)?).ok())
+    ours.find_map(|(_, encrypted)| serde_json::from_str(&console.door.decrypt(encrypted)?).ok())
 }
 
 impl Console {
@@ -139,15 +145,15 @@ mod tests {
 
     #[test]
     fn the_browser_returns_to_its_original_page() {
-        let of = |sent: &[(&'static str, &'static str)]| {
+        let base_url = |sent: &[(&'static str, &'static str)]| {
             request_base_url(
                 &sent.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect(),
                 None,
             )
         };
-        assert_eq!(of(&[("host", "127.0.0.1:8081")]), "http://127.0.0.1:8081");
-        assert_eq!(of(&[("host", "[::1]:8081")]), "http://[::1]:8081");
-        assert_eq!(of(&[("host", "llm.example.com")]), "https://llm.example.com");
-        assert_eq!(of(&[("host", "a:1"), ("x-forwarded-host", "b"), ("x-forwarded-proto", "http")]), "http://b");
+        assert_eq!(base_url(&[("host", "127.0.0.1:8081")]), "http://127.0.0.1:8081");
+        assert_eq!(base_url(&[("host", "[::1]:8081")]), "http://[::1]:8081");
+        assert_eq!(base_url(&[("host", "llm.example.com")]), "https://llm.example.com");
+        assert_eq!(base_url(&[("host", "a:1"), ("x-forwarded-host", "b"), ("x-forwarded-proto", "http")]), "http://b");
     }
 }

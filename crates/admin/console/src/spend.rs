@@ -160,30 +160,30 @@ fn name(group: &UsageGroup) -> &str {
 
 /// Returns the first day and the length of the month or day that a total covers.
 fn period(by: &str, group: &UsageGroup) -> Option<(Date, Span)> {
-    let of = group.of.as_ref()?;
+    let label = group.of.as_ref()?;
     match by {
-        "month" => Some((format!("{of}-01").parse().ok()?, 1.month())),
-        "day" => Some((of.parse().ok()?, 1.day())),
+        "month" => Some((format!("{label}-01").parse().ok()?, 1.month())),
+        "day" => Some((label.parse().ok()?, 1.day())),
         _ => None,
     }
 }
 
 /// Returns the URL that a total drills down to.
 fn drill_down_url(view: &View, by: &str, group: &UsageGroup) -> Option<String> {
-    if let Some((from, long)) = period(by, group) {
+    if let Some((from, length)) = period(by, group) {
         let next = if by == "month" { "day" } else { "team" };
-        let to = from.checked_add(long).ok()?;
+        let to = from.checked_add(length).ok()?;
         return Some(view.url_with(&[("by", next), ("from", &from.to_string()), ("to", &to.to_string())]));
     }
     let (_, next) = DRILL_DOWNS.iter().find(|(narrowed, _)| *narrowed == by)?;
-    group.of.as_ref().filter(|of| !of.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(group))]))
+    group.of.as_ref().filter(|label| !label.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(group))]))
 }
 
 /// Returns a column for each month or day up to the last one with requests, including periods without requests.
 fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) -> Vec<Column> {
     let known: BTreeMap<Date, &UsageGroup> =
         groups.iter().filter_map(|group| Some((period(by, group)?.0, *group))).collect();
-    let (Some((first, _)), Some((last, long))) =
+    let (Some((first, _)), Some((last, length))) =
         (known.first_key_value(), groups.first().and_then(|group| period(by, group)))
     else {
         return Vec::new();
@@ -191,8 +191,8 @@ fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) ->
     // There is no data from before the requested period.
     let is_asked =
         |day: &Date| view.param("from").is_none_or(|from| from.parse::<Date>().is_ok_and(|from| *day >= from));
-    let days = last.series(-long).enumerate();
-    let days = days.take_while(|(place, day)| day >= first || *place < COLUMNS_MIN && is_asked(day));
+    let days = last.series(-length).enumerate();
+    let days = days.take_while(|(index, day)| day >= first || *index < COLUMNS_MIN && is_asked(day));
     let column = |(_, day): (usize, Date)| {
         let group = known.get(&day);
         let size = group.map_or(0, |group| size(group, is_money));

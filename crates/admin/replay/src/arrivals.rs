@@ -44,7 +44,7 @@ pub struct Arrival {
     pub used: Spend,
     /// The duration of the request if it is served.
     pub took_us: u64,
-    /// The uncertainty of `used` and `took_us`, if they are estimates because the request was never served.
+    /// The uncertainty of `used` and `duration_us`, if they are estimates because the request was never served.
     pub leeway: Option<ErrorMargin>,
     /// Whether the request is within the analyzed period. Earlier requests only fill the pools' queues.
     pub is_inside: bool,
@@ -97,10 +97,10 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    /// Creates a reader for the requests in the wall-clock period `inside`.
-    pub fn new(inside: Range<u64>) -> Self {
+    /// Creates a reader for the requests in the given wall-clock period.
+    pub fn new(period: Range<u64>) -> Self {
         Self {
-            inside,
+            inside: period,
             recorded: RecordedOutcomes::default(),
             places: HashMap::new(),
             usual: Vec::new(),
@@ -137,13 +137,13 @@ impl Arrivals {
             if let (Some(stream), Some(size), AttemptEnd::Called(called)) =
                 (streams[entry.head], &entry.facts.size, &entry.facts.end)
             {
-                let (usual, pool) = &mut self.usual[stream];
-                let (of_pool, by_prompt) = &mut self.usual_of_pools[*pool];
+                let (stream_stats, pool) = &mut self.usual[stream];
+                let (pool_stats, by_prompt) = &mut self.usual_of_pools[*pool];
                 let price = slot.heads[entry.head].terms.price;
-                let asked = RequestFeatures { size: *size, price, share: by_prompt.share(size) };
-                usual.record(&asked, called);
-                of_pool.record(&asked, called);
-                by_prompt.record(size, usual.relative_length(), called);
+                let features = RequestFeatures { size: *size, price, share: by_prompt.share(size) };
+                stream_stats.record(&features, called);
+                pool_stats.record(&features, called);
+                by_prompt.record(size, stream_stats.relative_length(), called);
             }
         }
         let end_us = self.inside.end;
@@ -153,10 +153,10 @@ impl Arrivals {
                 let head = &slot.heads[entry.head];
                 // A batch line retries until it is served. Its upstream request uses capacity and budget, but does not
                 // count as a client request.
-                let is_line = head.terms.priority == Priority::BATCH.0;
-                is_first &= !is_line;
+                let is_batch_line = head.terms.priority == Priority::BATCH.0;
+                is_first &= !is_batch_line;
                 match (streams[entry.head], entry.facts.size) {
-                    _ if is_line && !matches!(entry.facts.end, AttemptEnd::Called(_)) => {}
+                    _ if is_batch_line && !matches!(entry.facts.end, AttemptEnd::Called(_)) => {}
                     (Some(stream), Some(size)) if entry.facts.end != AttemptEnd::Unreached => {
                         self.push_arrivals((head, entry), (stream, size), is_first, arrivals);
                         is_first = false;
@@ -174,23 +174,24 @@ impl Arrivals {
     /// cannot be replayed.
     fn stream(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
-        let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(|of| head.who.limit_owner(of).is_some()));
+        let is_replayed =
+            limit.is_some_and(|limit| limit.scope().is_none_or(|scope| head.who.limit_owner(scope).is_some()));
         if head.who.key.is_none() || head.refusal.is_some() && !is_replayed {
             return None;
         }
         let stream = Stream { who: head.who, model: head.terms.model.clone()?, pool: head.terms.pool.clone()? };
-        if let Some(place) = self.places.get(&stream) {
-            return Some(*place);
+        if let Some(index) = self.places.get(&stream) {
+            return Some(*index);
         }
-        let place = self.usual.len();
+        let index = self.usual.len();
         let next_pool = self.pools.len();
         let pool = *self.pools.entry(stream.pool.clone()).or_insert(next_pool);
         self.usual_of_pools.resize_with(self.pools.len(), Default::default);
         self.usual.push((UsageStats::default(), pool));
         self.recorded.tallies.push(Tally::default());
         self.recorded.streams.push(stream.clone());
-        self.places.insert(stream, place);
-        Some(place)
+        self.places.insert(stream, index);
+        Some(index)
     }
 
     fn push_arrivals(
@@ -202,26 +203,26 @@ impl Arrivals {
     ) {
         let facts = &entry.facts;
         let terms = &head.terms;
-        let is_inside = self.inside.contains(&entry.at_us);
+        let is_in_period = self.inside.contains(&entry.at_us);
         if facts.wait.for_what == WaitCause::Leader {
             self.rounds.waits_us.push(facts.wait.us);
         }
-        let (own, pool) = &self.usual[stream];
+        let (stream_stats, pool) = &self.usual[stream];
         if let AttemptEnd::Called(called) = facts.end {
-            let went_us = entry.at_us.saturating_add(facts.wait.us);
-            self.rounds.ends.push((*pool, went_us.saturating_add(called.took_us)));
+            let admitted_us = entry.at_us.saturating_add(facts.wait.us);
+            self.rounds.ends.push((*pool, admitted_us.saturating_add(called.took_us)));
             if head.limit.as_ref().is_some_and(|limit| limit.dimension() == Dimension::Concurrent) {
-                self.rounds.grants.push(((*pool, went_us), entry.at_us));
+                self.rounds.grants.push(((*pool, admitted_us), entry.at_us));
             }
         }
-        let (of_pool, by_prompt) = &self.usual_of_pools[*pool];
-        let usual = if own.has_samples(CALLS_MIN) { own } else { of_pool };
-        let ((used, took_us), leeway) = match facts.end {
+        let (pool_stats, by_prompt) = &self.usual_of_pools[*pool];
+        let stats = if stream_stats.has_samples(CALLS_MIN) { stream_stats } else { pool_stats };
+        let ((used, duration_us), error_margin) = match facts.end {
             AttemptEnd::Called(called) => ((called.charged.into(), called.took_us), None),
             _ => {
-                let share = by_prompt.share(&size) * usual.shrinkage_factor(of_pool);
-                let asked = RequestFeatures { size, price: terms.price, share };
-                (usual.estimate(&asked), Some(usual.error_margin(&asked)))
+                let output_fraction = by_prompt.share(&size) * stats.shrinkage_factor(pool_stats);
+                let features = RequestFeatures { size, price: terms.price, share: output_fraction };
+                (stats.estimate(&features), Some(stats.error_margin(&features)))
             }
         };
         let arrival = Arrival {
@@ -238,9 +239,9 @@ impl Arrivals {
             },
             size,
             used,
-            took_us,
-            leeway,
-            is_inside,
+            took_us: duration_us,
+            leeway: error_margin,
+            is_inside: is_in_period,
             is_first,
         };
         arrivals.push(arrival);
@@ -248,7 +249,7 @@ impl Arrivals {
             let spread = |nth: u64| Arrival { at_us: entry.at_us + flood.more_within_us * nth / flood.more, ..arrival };
             arrivals.extend((1..=flood.more).map(spread));
         }
-        if !is_inside {
+        if !is_in_period {
             return;
         }
         let recorded = &mut self.recorded;
@@ -261,7 +262,7 @@ impl Arrivals {
         } else {
             (0..count).for_each(|_| tally.count_rejected());
             recorded.guessed += count;
-            recorded.guessed_blindly += if usual.has_samples(1.0) { 0 } else { count };
+            recorded.guessed_blindly += if stats.has_samples(1.0) { 0 } else { count };
         }
     }
 }

@@ -29,7 +29,7 @@ struct Quota {
     kind: QuotaKind,
     half: u64,
     window: u64,
-    /// The usage in `window` before the run, which the ledger already has. `since` is the usage during the run.
+    /// The usage in `window` before the run, which the ledger already has. `run_usage` is the usage during the run.
     before: u64,
     since: u64,
     /// The worst-case usage that waiting and running requests have reserved.
@@ -45,34 +45,34 @@ impl FastPathQuotas {
             return;
         }
         let quota =
-            |(kind, most): (QuotaKind, u64)| Quota { kind, half: most / 2, window: 0, before: 0, since: 0, held: 0 };
+            |(kind, max): (QuotaKind, u64)| Quota { kind, half: max / 2, window: 0, before: 0, since: 0, held: 0 };
         let quotas = limits.quotas.iter().map(|(kind, limit)| quota((kind, limit.most))).collect();
         self.places.insert(limits.scope, self.tenants.len());
         self.tenants.push(Tenant { limits: *limits, quotas, is_far: true });
     }
 
-    pub(crate) fn add_prior_usage(&mut self, before: &PriorUsage) {
-        let Some(place) = self.tenant_index(before.limits.scope) else { return };
-        for quota in self.tenants[place].quotas.iter_mut().filter(|quota| quota.kind == before.kind) {
-            (quota.window, quota.before) = (before.window, before.used);
+    pub(crate) fn add_prior_usage(&mut self, prior: &PriorUsage) {
+        let Some(index) = self.tenant_index(prior.limits.scope) else { return };
+        for quota in self.tenants[index].quotas.iter_mut().filter(|quota| quota.kind == prior.kind) {
+            (quota.window, quota.before) = (prior.window, prior.used);
         }
     }
 
     /// Returns the index of a tenant that is tracked here instead of in the ledger.
     pub(crate) fn tenant_index(&self, scope: Scope) -> Option<usize> {
-        self.places.get(&scope).copied().filter(|place| self.tenants[*place].is_far)
+        self.places.get(&scope).copied().filter(|index| self.tenants[*index].is_far)
     }
 
-    /// Hands over the tenants in `places` for which a request of size `worst` would exceed half of a quota. Returns the
-    /// operations to apply to the ledger.
-    pub(crate) fn hand_over_to_ledger(&mut self, places: &[usize], worst: Spend, windows: Windows) -> Vec<Op> {
+    /// Hands over the tenants in `indexes` for which a request of size `max_usage` would exceed half of a quota.
+    /// Returns the operations to apply to the ledger.
+    pub(crate) fn hand_over_to_ledger(&mut self, indexes: &[usize], max_usage: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
-        for &place in places {
-            let tenant = &mut self.tenants[place];
+        for &index in indexes {
+            let tenant = &mut self.tenants[index];
             tenant.roll_windows(windows);
             let taken =
                 |quota: &Quota| [quota.before, quota.since, quota.held].into_iter().fold(0, u64::saturating_add);
-            if tenant.quotas.iter().any(|quota| taken(quota).saturating_add(quota.kind.units(worst)) > quota.half) {
+            if tenant.quotas.iter().any(|quota| taken(quota).saturating_add(quota.kind.units(max_usage)) > quota.half) {
                 (tenant.is_far, self.handed_over) = (false, self.handed_over + 1);
                 ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.since)));
             }
@@ -80,23 +80,23 @@ impl FastPathQuotas {
         ops
     }
 
-    /// Reserves or releases `worst` in the quotas of the tenants in `places`, depending on whether `work` adds or
+    /// Reserves or releases `max_usage` in the quotas of the tenants in `indexes`, depending on whether `op` adds or
     /// subtracts.
-    pub(crate) fn adjust_reserved(&mut self, places: &[usize], worst: Spend, work: fn(u64, u64) -> u64) {
-        for &place in places {
-            self.tenants[place]
+    pub(crate) fn adjust_reserved(&mut self, indexes: &[usize], max_usage: Spend, op: fn(u64, u64) -> u64) {
+        for &index in indexes {
+            self.tenants[index]
                 .quotas
                 .iter_mut()
-                .for_each(|quota| quota.held = work(quota.held, quota.kind.units(worst)));
+                .for_each(|quota| quota.held = op(quota.held, quota.kind.units(max_usage)));
         }
     }
 
     /// Charges a request that the ledger admitted without these tenants. Returns the ledger operations for the tenants
     /// that have been handed over in the meantime.
-    pub(crate) fn charge(&mut self, places: &[usize], used: Spend, windows: Windows) -> Vec<Op> {
+    pub(crate) fn charge(&mut self, indexes: &[usize], used: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
-        for &place in places {
-            let tenant = &mut self.tenants[place];
+        for &index in indexes {
+            let tenant = &mut self.tenants[index];
             if tenant.is_far {
                 tenant.roll_windows(windows);
                 tenant
@@ -113,9 +113,9 @@ impl FastPathQuotas {
 
 impl Tenant {
     fn roll_windows(&mut self, windows: Windows) {
-        let own = self.limits.windows(windows);
-        for quota in self.quotas.iter_mut().filter(|quota| quota.window != own.get(quota.kind)) {
-            (quota.window, quota.before, quota.since) = (own.get(quota.kind), 0, 0);
+        let local_windows = self.limits.windows(windows);
+        for quota in self.quotas.iter_mut().filter(|quota| quota.window != local_windows.get(quota.kind)) {
+            (quota.window, quota.before, quota.since) = (local_windows.get(quota.kind), 0, 0);
         }
     }
 

@@ -58,15 +58,15 @@ pub struct LimitUse {
 impl LimitUse {
     /// Returns the peak usage as a percentage of the limit.
     pub fn peak_percent(&self) -> u64 {
-        let most = u128::from(self.limit.most);
+        let max = u128::from(self.limit.most);
         let per_us = u128::from(self.limit.per_us);
-        let most = (most * u128::from(MINUTE_US)).checked_div(per_us).unwrap_or(most);
-        u64::try_from((u128::from(self.peak) * 100).div_ceil(most.max(1))).unwrap_or(u64::MAX)
+        let max = (max * u128::from(MINUTE_US)).checked_div(per_us).unwrap_or(max);
+        u64::try_from((u128::from(self.peak) * 100).div_ceil(max.max(1))).unwrap_or(u64::MAX)
     }
 
-    fn record_day(&mut self, day: u64, is_bound: bool) {
+    fn record_day(&mut self, day: u64, was_hit: bool) {
         self.days_used += u64::from(std::mem::replace(&mut self.last_days[0], day) != day);
-        self.days_bound += u64::from(is_bound && std::mem::replace(&mut self.last_days[1], day) != day);
+        self.days_bound += u64::from(was_hit && std::mem::replace(&mut self.last_days[1], day) != day);
     }
 
     fn record_usage(&mut self, window: u64, amount: u64) {
@@ -81,31 +81,31 @@ impl LimitUse {
 }
 
 impl LimitEffects {
-    pub(crate) fn add(&mut self, party: &StreamLimits, pool: PoolId) {
+    pub(crate) fn add(&mut self, stream: &StreamLimits, pool: PoolId) {
         // A pool has the same types of limits as a tenant, except for quotas.
-        let PoolLimits { tokens, requests, concurrent, input_tokens, output_tokens } = party.pool_limits;
-        let none = TenantLimits::unlimited(party.key, 0);
+        let PoolLimits { tokens, requests, concurrent, input_tokens, output_tokens } = stream.pool_limits;
+        let none = TenantLimits::unlimited(stream.key, 0);
         let of_pool = TenantLimits { requests, tokens, concurrent, input_tokens, output_tokens, ..none };
-        let owners = party.tenants.iter().map(|limits| (limits.scope.into(), limits));
-        let mut places = Vec::new();
-        for (of, limits) in owners.chain([(ReachedLimitOwner::Pool(party.pool.clone()), &of_pool)]) {
+        let owners = stream.tenants.iter().map(|limits| (limits.scope.into(), limits));
+        let mut indexes = Vec::new();
+        for (owner, limits) in owners.chain([(ReachedLimitOwner::Pool(stream.pool.clone()), &of_pool)]) {
             let quotas = limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, _)| kind.dimension());
             for dimension in RATES.into_iter().chain([Dimension::Concurrent]).chain(quotas) {
                 let mut limit = ReachedLimit::for_tenant(limits, dimension);
-                limit.of = of.clone();
+                limit.of = owner.clone();
                 if limit.most > 0 {
-                    places.push(self.limit_index(limit, limits.clock));
+                    indexes.push(self.limit_index(limit, limits.clock));
                 }
             }
         }
-        for before in &party.used_before {
-            if let Some(place) =
+        for before in &stream.used_before {
+            if let Some(index) =
                 self.places.get(&(before.limits.scope.into(), dimension_number(before.kind.dimension())))
             {
-                self.limits[*place].record_usage(before.window, before.used);
+                self.limits[*index].record_usage(before.window, before.used);
             }
         }
-        self.streams.push((party.key, pool, places));
+        self.streams.push((stream.key, pool, indexes));
     }
 
     fn limit_index(&mut self, limit: ReachedLimit, clock: Option<LocalClock>) -> usize {
@@ -128,27 +128,29 @@ impl LimitEffects {
     }
 
     pub(crate) fn record_served(&mut self, arrival: &Arrival, now_us: u64, windows: Windows) {
-        for place in &self.streams[arrival.stream].2 {
-            let one = &mut self.limits[*place];
-            match one.limit.dimension() {
+        for index in &self.streams[arrival.stream].2 {
+            let usage = &mut self.limits[*index];
+            match usage.limit.dimension() {
                 Dimension::Quota(_) if !arrival.is_inside => {}
-                Dimension::Concurrent => one.record_usage(0, 1),
-                Dimension::Quota(kind) => one.record_usage(one.quota_window(kind, windows), kind.units(arrival.used)),
+                Dimension::Concurrent => usage.record_usage(0, 1),
+                Dimension::Quota(kind) => {
+                    usage.record_usage(usage.quota_window(kind, windows), kind.units(arrival.used))
+                }
                 rate => {
-                    one.record_usage(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))])
+                    usage.record_usage(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))])
                 }
             }
             if arrival.is_inside {
-                one.record_day(windows.day, false);
+                usage.record_day(windows.day, false);
             }
         }
         self.record_contention(arrival.stream, now_us);
     }
 
     pub(crate) fn record_finished(&mut self, stream: usize, now_us: u64) {
-        for place in &self.streams[stream].2 {
-            let one = &mut self.limits[*place];
-            one.taken -= u64::from(one.limit.dimension() == Dimension::Concurrent);
+        for index in &self.streams[stream].2 {
+            let usage = &mut self.limits[*index];
+            usage.taken -= u64::from(usage.limit.dimension() == Dimension::Concurrent);
         }
         self.record_contention(stream, now_us);
     }
@@ -156,18 +158,18 @@ impl LimitEffects {
     /// Records that a limit delayed a request by `wait_us`, or rejected it if `wait_us` is `None`.
     pub(crate) fn record_limit_hit(
         &mut self,
-        (of, dimension): (ReachedLimitOwner, Dimension),
+        (owner, dimension): (ReachedLimitOwner, Dimension),
         wait_us: Option<u64>,
         day: u64,
     ) {
         // A limit that only a schedule sets has not been registered yet.
-        let place = self.limit_index(ReachedLimit::unknown(of, dimension), None);
-        let one = &mut self.limits[place];
+        let index = self.limit_index(ReachedLimit::unknown(owner, dimension), None);
+        let usage = &mut self.limits[index];
         match wait_us {
-            Some(wait_us) => (one.waited, one.wait_us) = (one.waited + 1, one.wait_us.saturating_add(wait_us)),
-            None => one.refused += 1,
+            Some(wait_us) => (usage.waited, usage.wait_us) = (usage.waited + 1, usage.wait_us.saturating_add(wait_us)),
+            None => usage.refused += 1,
         }
-        one.record_day(day, true);
+        usage.record_day(day, true);
     }
 
     pub(crate) fn start_waiting(&mut self, stream: usize, now_us: u64) {

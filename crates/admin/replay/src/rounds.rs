@@ -27,11 +27,13 @@ impl Rounds {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();
         }
-        let since_end = |(grant, asked_us): &((usize, u64), u64)| {
+        let since_end = |(grant, arrived_us): &((usize, u64), u64)| {
             let end = self.ends[..self.ends.partition_point(|end| end <= grant)].last()?;
             // A request that arrived after the last call finished was waiting for something else, namely a permit that
             // a node had kept.
-            (end.0 == grant.0 && end.1 >= *asked_us).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= ROUND_US_MAX)
+            (end.0 == grant.0 && end.1 >= *arrived_us)
+                .then(|| grant.1 - end.1)
+                .filter(|idle_us| *idle_us <= ROUND_US_MAX)
         };
         let idle_us: Vec<u64> = self.grants.iter().filter_map(since_end).collect();
         if idle_us.len() >= SAMPLES_MIN {

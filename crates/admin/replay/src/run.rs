@@ -42,15 +42,15 @@ pub struct ReplayResult {
     pub bindings: Option<LimitEffects>,
 }
 
-/// A party with its effective limits, cached for one version of the schedules and one count of tenants handed over to
-/// the ledger.
+/// A stream's base limits and effective limits, cached for one version of the schedules and one count of tenants handed
+/// over to the ledger.
 #[derive(Debug)]
 struct EffectiveLimits {
     party: StreamLimits,
     pool: PoolId,
     versions: Option<(u64, u64)>,
     tenants: Tenants,
-    /// The indexes of the party's remaining tenants, which [`FastPathQuotas`] tracks.
+    /// The indexes of the stream's remaining tenants, which [`FastPathQuotas`] tracks.
     far: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
@@ -90,11 +90,11 @@ enum Timer {
 }
 
 impl Run {
-    /// Creates a run that starts at the wall-clock time `begins_us`. If `is_watched` is set, the run tracks the effects
-    /// of each limit.
-    pub fn new(setup: Setup, begins_us: u64, is_watched: bool) -> Self {
+    /// Creates a run that starts at the wall-clock time `start_us`. If `tracks_effects` is set, the run tracks the
+    /// effects of each limit.
+    pub fn new(setup: Setup, start_us: u64, tracks_effects: bool) -> Self {
         Self {
-            group: SimulatedCluster::new(setup, begins_us),
+            group: SimulatedCluster::new(setup, start_us),
             seats: Vec::new(),
             far: FastPathQuotas::default(),
             waiting: BTreeMap::new(),
@@ -102,28 +102,30 @@ impl Run {
             timers: BTreeMap::new(),
             next_timer: 0,
             tallies: Vec::new(),
-            bindings: is_watched.then(LimitEffects::default),
+            bindings: tracks_effects.then(LimitEffects::default),
         }
     }
 
     /// Registers the limits and priority of the next stream.
-    pub fn add(&mut self, party: StreamLimits) {
-        let pool = self.group.pool(&party.pool, party.pool_limits);
-        party.tenants.iter().for_each(|own| self.group.register_tenant(own));
+    pub fn add(&mut self, stream: StreamLimits) {
+        let pool = self.group.pool(&stream.pool, stream.pool_limits);
+        stream.tenants.iter().for_each(|tenant_limits| self.group.register_tenant(tenant_limits));
         let is_timed = |scope| self.group.state.time_rules().effective_limits(scope).is_some();
-        for own in party.tenants.iter().filter(|own| self.group.setup.step_us > 0 && !is_timed(own.scope)) {
-            self.far.add(own);
+        for tenant_limits in
+            stream.tenants.iter().filter(|tenant_limits| self.group.setup.step_us > 0 && !is_timed(tenant_limits.scope))
+        {
+            self.far.add(tenant_limits);
         }
-        for before @ &PriorUsage { limits, kind, window, used } in &party.used_before {
+        for before @ &PriorUsage { limits, kind, window, used } in &stream.used_before {
             if limits.windows(self.group.state.windows()).get(kind) == window {
                 self.far.add_prior_usage(before);
                 let delta = i64::try_from(used).unwrap_or(i64::MAX);
                 self.group.apply(vec![Op::AdjustQuota { limits, kind, delta, by: "".into() }]);
             }
         }
-        self.bindings.iter_mut().for_each(|bindings| bindings.add(&party, pool));
+        self.bindings.iter_mut().for_each(|limit_effects| limit_effects.add(&stream, pool));
         self.seats.push(EffectiveLimits {
-            party,
+            party: stream,
             pool,
             versions: None,
             tenants: Tenants::default(),
@@ -133,7 +135,7 @@ impl Run {
         self.tallies.push(Tally::default());
     }
 
-    /// Replays the next batch of arrivals. The parties of their streams must already have been added.
+    /// Replays the next batch of arrivals. The limits of their streams must already have been added.
     pub fn replay_batch(&mut self, batch: &Batch) {
         self.group.round_us = self.group.setup.guesses.round_us(batch.round_us);
         for arrival in &batch.arrivals {
@@ -159,141 +161,158 @@ impl Run {
 
     /// Processes the next event. Returns `false` without doing anything if that event is later than `until_us`.
     fn step(&mut self, until_us: u64) -> bool {
-        let of_group = self.group.next_us();
-        let of_timer = self.timers.keys().next().map_or(u64::MAX, |timer| timer.0);
-        if of_group.min(of_timer) > until_us {
+        let cluster_due = self.group.next_us();
+        let timer_due = self.timers.keys().next().map_or(u64::MAX, |timer| timer.0);
+        if cluster_due.min(timer_due) > until_us {
             return false;
         }
-        self.group.now_us = self.group.now_us.max(of_group.min(of_timer));
-        if of_group < of_timer {
+        self.group.now_us = self.group.now_us.max(cluster_due.min(timer_due));
+        if cluster_due < timer_due {
             self.group.step().into_iter().for_each(|(id, outcome)| self.handle_decision(id, outcome));
             return true;
         }
         match self.timers.pop_first().map(|(_, timer)| timer) {
             Some(Timer::End(call)) => {
-                let Call { ticket, used, stream, far } = *call;
-                far.into_iter().for_each(|(far, worst)| self.far.adjust_reserved(&far, worst, u64::saturating_sub));
+                let Call { ticket, used, stream, far: fast_path } = *call;
+                fast_path.into_iter().for_each(|(fast_path, max_usage)| {
+                    self.far.adjust_reserved(&fast_path, max_usage, u64::saturating_sub)
+                });
                 self.group.holder.settle(ticket, used);
-                self.bindings.iter_mut().for_each(|bindings| bindings.record_finished(stream, self.group.now_us));
+                self.bindings
+                    .iter_mut()
+                    .for_each(|limit_effects| limit_effects.record_finished(stream, self.group.now_us));
             }
             Some(Timer::Timeout(id)) => {
                 self.group.holder.cancel_wait(id);
-                self.stop_waiting(id).into_iter().for_each(|one| self.reject_for_pool(&one, None));
+                self.stop_waiting(id).into_iter().for_each(|pending| self.reject_for_pool(&pending, None));
             }
-            Some(Timer::Look(one, scope, kind)) => self.handle_shortfall(*one, scope, kind),
+            Some(Timer::Look(pending, scope, kind)) => self.handle_shortfall(*pending, scope, kind),
             None => {}
         }
         self.group.send();
         true
     }
 
-    fn request_admission(&mut self, mut one: PendingRequest) {
-        let arrival = &one.arrival;
+    fn request_admission(&mut self, mut pending: PendingRequest) {
+        let arrival = &pending.arrival;
         let last = self.group.setup.order.levels.saturating_sub(1);
-        let seat = &mut self.seats[arrival.stream];
-        seat.refresh(&self.group, &self.far);
-        if arrival.is_inside && !seat.far.is_empty() {
-            self.group.apply_if_any(self.far.hand_over_to_ledger(&seat.far, one.spend, self.group.state.windows()));
-            seat.refresh(&self.group, &self.far);
+        let stream = &mut self.seats[arrival.stream];
+        stream.refresh(&self.group, &self.far);
+        if arrival.is_inside && !stream.far.is_empty() {
+            self.group.apply_if_any(self.far.hand_over_to_ledger(
+                &stream.far,
+                pending.spend,
+                self.group.state.windows(),
+            ));
+            stream.refresh(&self.group, &self.far);
         }
-        one.far = (arrival.is_inside && !seat.far.is_empty()).then(|| seat.far.clone());
-        one.priority = match Priority(arrival.priority) {
+        pending.far = (arrival.is_inside && !stream.far.is_empty()).then(|| stream.far.clone());
+        pending.priority = match Priority(arrival.priority) {
             Priority::BATCH => arrival.priority,
-            _ => seat.priority.map_or(arrival.priority, |key| key.resolve(arrival.chosen_priority)).min(last),
+            _ => stream.priority.map_or(arrival.priority, |key| key.resolve(arrival.chosen_priority)).min(last),
         };
         let request = Request {
-            pool: seat.pool,
-            priority: Priority(one.priority),
-            spend: one.spend,
-            weight: arrival.size.prompt_tokens.saturating_add(one.spend.output_tokens.saturating_mul(2)),
-            tenant: Some(seat.party.key),
+            pool: stream.pool,
+            priority: Priority(pending.priority),
+            spend: pending.spend,
+            weight: arrival.size.prompt_tokens.saturating_add(pending.spend.output_tokens.saturating_mul(2)),
+            tenant: Some(stream.party.key),
             // Earlier requests skip tenant limits, because the caller's earlier usage is supplied separately.
-            tenants: if arrival.is_inside { seat.tenants.clone() } else { Tenants::default() },
+            tenants: if arrival.is_inside { stream.tenants.clone() } else { Tenants::default() },
             replica: None,
         };
         let now = self.group.boot();
         match self.group.holder.admit(now, &request) {
-            Decision::Go(ticket) => self.serve(&one, ticket, false),
-            Decision::Wait(id) => self.wait(id, one, request.pool),
-            Decision::Never { dimension, .. } => self.reject_for_pool(&one, Some(dimension)),
-            Decision::NoPool => self.reject_for_pool(&one, None),
+            Decision::Go(ticket) => self.serve(&pending, ticket, false),
+            Decision::Wait(id) => self.wait(id, pending, request.pool),
+            Decision::Never { dimension, .. } => self.reject_for_pool(&pending, Some(dimension)),
+            Decision::NoPool => self.reject_for_pool(&pending, None),
         }
         self.group.send();
     }
 
-    fn wait(&mut self, id: WaitId, mut one: PendingRequest, pool: PoolId) {
-        let depth = self.depths.entry((one.arrival.node, pool, one.priority)).or_default();
+    fn wait(&mut self, id: WaitId, mut pending: PendingRequest, pool: PoolId) {
+        let depth = self.depths.entry((pending.arrival.node, pool, pending.priority)).or_default();
         if *depth >= self.group.setup.queue_depth + self.group.behind {
             self.group.holder.cancel_wait(id);
-            return self.reject_for_pool(&one, None);
+            return self.reject_for_pool(&pending, None);
         }
         *depth += 1;
-        one.far.iter().for_each(|far| self.far.adjust_reserved(far, one.spend, u64::saturating_add));
-        one.timer = self.set_timer(one.arrival.at_us.saturating_add(one.arrival.wait_us_max), Timer::Timeout(id));
-        self.bindings.iter_mut().for_each(|bindings| bindings.start_waiting(one.arrival.stream, self.group.now_us));
-        self.waiting.insert(id, Box::new(one));
+        pending
+            .far
+            .iter()
+            .for_each(|fast_path| self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_add));
+        pending.timer =
+            self.set_timer(pending.arrival.at_us.saturating_add(pending.arrival.wait_us_max), Timer::Timeout(id));
+        self.bindings
+            .iter_mut()
+            .for_each(|limit_effects| limit_effects.start_waiting(pending.arrival.stream, self.group.now_us));
+        self.waiting.insert(id, Box::new(pending));
         self.group.waiting = self.waiting.len();
     }
 
     fn stop_waiting(&mut self, id: WaitId) -> Option<Box<PendingRequest>> {
-        let one = self.waiting.remove(&id)?;
+        let pending = self.waiting.remove(&id)?;
         self.group.waiting = self.waiting.len();
-        self.timers.remove(&one.timer);
-        one.far.iter().for_each(|far| self.far.adjust_reserved(far, one.spend, u64::saturating_sub));
-        let place = (one.arrival.node, self.seats[one.arrival.stream].pool, one.priority);
-        self.depths.entry(place).and_modify(|depth| *depth -= 1);
-        self.bindings.iter_mut().for_each(|bindings| bindings.stop_waiting(one.arrival.stream));
-        Some(one)
+        self.timers.remove(&pending.timer);
+        pending
+            .far
+            .iter()
+            .for_each(|fast_path| self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_sub));
+        let depth_key = (pending.arrival.node, self.seats[pending.arrival.stream].pool, pending.priority);
+        self.depths.entry(depth_key).and_modify(|depth| *depth -= 1);
+        self.bindings.iter_mut().for_each(|limit_effects| limit_effects.stop_waiting(pending.arrival.stream));
+        Some(pending)
     }
 
     fn handle_decision(&mut self, id: WaitId, outcome: WaitOutcome) {
-        let Some(one) = self.stop_waiting(id) else { return };
+        let Some(pending) = self.stop_waiting(id) else { return };
         match outcome {
-            WaitOutcome::Granted { ticket, position, .. } => self.serve(&one, ticket, position.is_some()),
+            WaitOutcome::Granted { ticket, position, .. } => self.serve(&pending, ticket, position.is_some()),
             WaitOutcome::Refused { scope, dimension: Dimension::Quota(kind), .. }
                 if kind.unit() != QuotaUnit::Requests =>
             {
-                self.handle_shortfall(*one, scope, kind);
+                self.handle_shortfall(*pending, scope, kind);
             }
-            WaitOutcome::Refused { scope, dimension, .. } => self.reject(&one, Some((scope.into(), dimension))),
+            WaitOutcome::Refused { scope, dimension, .. } => self.reject(&pending, Some((scope.into(), dimension))),
         }
     }
 
-    /// Handles a request whose worst-case usage does not fit in a quota. As in `api/src/quota_shortfall.rs`, the request
-    /// reserves less, waits for running requests or is rejected.
-    fn handle_shortfall(&mut self, mut one: PendingRequest, scope: Scope, kind: QuotaKind) {
-        let size = one.arrival.size;
+    /// Handles a request whose worst-case usage does not fit in a quota. As in `api/src/quota_shortfall.rs`, the
+    /// request reserves less, waits for running requests or is rejected.
+    fn handle_shortfall(&mut self, mut pending: PendingRequest, scope: Scope, kind: QuotaKind) {
+        let size = pending.arrival.size;
         let now_us = self.group.now_us;
-        let limits = self.seats[one.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
-        let room = limits.and_then(|limits| self.group.state.quota_headroom(limits, kind));
-        let held = kind.units(one.spend);
+        let limits = self.seats[pending.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
+        let headroom = limits.and_then(|limits| self.group.state.quota_headroom(limits, kind));
+        let held = kind.units(pending.spend);
         let needed = if kind.is_budget() { size.least_nano_usd } else { size.least_tokens };
-        let is_late = now_us >= one.arrival.at_us.saturating_add(one.arrival.wait_us_max);
-        let Some(room) = room.filter(|room| needed <= room.unused && !is_late) else {
-            return self.reject(&one, Some((scope.into(), kind.dimension())));
+        let is_late = now_us >= pending.arrival.at_us.saturating_add(pending.arrival.wait_us_max);
+        let Some(headroom) = headroom.filter(|headroom| needed <= headroom.unused && !is_late) else {
+            return self.reject(&pending, Some((scope.into(), kind.dimension())));
         };
-        let is_lower = needed < held && needed <= room.free();
-        if is_lower || one.was_held_up && held <= room.free() {
+        let is_lower = needed < held && needed <= headroom.free();
+        if is_lower || pending.was_held_up && held <= headroom.free() {
             if is_lower && kind.is_budget() {
-                one.spend.cost_nano_usd = needed;
+                pending.spend.cost_nano_usd = needed;
             } else if is_lower {
-                let tokens = one.spend.tokens.min(needed);
-                let output_tokens = one.spend.output_tokens.min(tokens);
-                one.spend = Spend { tokens, output_tokens, extra_tokens: needed - tokens, ..one.spend };
+                let tokens = pending.spend.tokens.min(needed);
+                let output_tokens = pending.spend.output_tokens.min(tokens);
+                pending.spend = Spend { tokens, output_tokens, extra_tokens: needed - tokens, ..pending.spend };
             }
-            return self.request_admission(one);
+            return self.request_admission(pending);
         }
         self.set_timer(
             now_us + RECHECK_INTERVAL_US,
-            Timer::Look(Box::new(PendingRequest { was_held_up: true, ..one }), scope, kind),
+            Timer::Look(Box::new(PendingRequest { was_held_up: true, ..pending }), scope, kind),
         );
     }
 
-    fn serve(&mut self, one: &PendingRequest, ticket: Ticket, was_queued: bool) {
-        let arrival = &one.arrival;
+    fn serve(&mut self, pending: &PendingRequest, ticket: Ticket, was_queued: bool) {
+        let arrival = &pending.arrival;
         let now_us = self.group.now_us;
-        let wait_us = if was_queued || one.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
-        let (used, took_us) =
+        let wait_us = if was_queued || pending.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
+        let (used, duration_us) =
             self.group.setup.guesses.apply(arrival.used, arrival.took_us, arrival.leeway.unwrap_or_default());
         if arrival.is_inside {
             let tally = &mut self.tallies[arrival.stream];
@@ -309,33 +328,38 @@ impl Run {
                 tally.met_permits += u64::from(permits > 0);
             }
         }
-        let limit = if was_queued && arrival.is_inside { self.blocking_limit(one, None) } else { None };
-        if let Some(bindings) = &mut self.bindings {
+        let limit = if was_queued && arrival.is_inside { self.blocking_limit(pending, None) } else { None };
+        if let Some(limit_effects) = &mut self.bindings {
             let windows = self.group.state.windows();
-            bindings.record_served(arrival, now_us, windows);
-            limit.into_iter().for_each(|limit| bindings.record_limit_hit(limit, Some(wait_us), windows.day));
+            limit_effects.record_served(arrival, now_us, windows);
+            limit.into_iter().for_each(|limit| limit_effects.record_limit_hit(limit, Some(wait_us), windows.day));
         }
         // Compensate for the leader learning of the call's end half a step late on average.
-        let took_us = took_us.saturating_sub(self.group.step_us() / 2);
-        if let Some(far) = &one.far {
-            self.far.adjust_reserved(far, one.spend, u64::saturating_add);
-            self.group.apply_if_any(self.far.charge(far, used, self.group.state.windows()));
+        let duration_us = duration_us.saturating_sub(self.group.step_us() / 2);
+        if let Some(fast_path) = &pending.far {
+            self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_add);
+            self.group.apply_if_any(self.far.charge(fast_path, used, self.group.state.windows()));
         }
-        let call = Call { ticket, used, stream: arrival.stream, far: one.far.clone().map(|far| (far, one.spend)) };
-        self.set_timer(now_us.saturating_add(took_us), Timer::End(Box::new(call)));
+        let call = Call {
+            ticket,
+            used,
+            stream: arrival.stream,
+            far: pending.far.clone().map(|fast_path| (fast_path, pending.spend)),
+        };
+        self.set_timer(now_us.saturating_add(duration_us), Timer::End(Box::new(call)));
     }
 
-    fn reject_for_pool(&mut self, one: &PendingRequest, dimension: Option<Dimension>) {
-        self.reject(one, self.blocking_limit(one, dimension));
+    fn reject_for_pool(&mut self, pending: &PendingRequest, dimension: Option<Dimension>) {
+        self.reject(pending, self.blocking_limit(pending, dimension));
     }
 
-    fn reject(&mut self, one: &PendingRequest, limit: Option<(ReachedLimitOwner, Dimension)>) {
-        if one.arrival.is_inside && one.arrival.is_first {
-            let tally = &mut self.tallies[one.arrival.stream];
+    fn reject(&mut self, pending: &PendingRequest, limit: Option<(ReachedLimitOwner, Dimension)>) {
+        if pending.arrival.is_inside && pending.arrival.is_first {
+            let tally = &mut self.tallies[pending.arrival.stream];
             tally.count_rejected();
             tally.met_permits += u64::from(matches!(limit, Some((_, Dimension::Concurrent))));
-            if let (Some(bindings), Some(limit)) = (&mut self.bindings, limit) {
-                bindings.record_limit_hit(limit, None, self.group.state.windows().day);
+            if let (Some(limit_effects), Some(limit)) = (&mut self.bindings, limit) {
+                limit_effects.record_limit_hit(limit, None, self.group.state.windows().day);
             }
         }
     }
@@ -343,11 +367,11 @@ impl Run {
     /// Returns the pool limit that is blocking a request, if the run tracks the effects of limits.
     fn blocking_limit(
         &self,
-        one: &PendingRequest,
+        pending: &PendingRequest,
         dimension: Option<Dimension>,
     ) -> Option<(ReachedLimitOwner, Dimension)> {
         self.bindings.as_ref()?;
-        let pool = self.group.state.pool(&self.seats[one.arrival.stream].party.pool, self.group.state.stamp())?;
+        let pool = self.group.state.pool(&self.seats[pending.arrival.stream].party.pool, self.group.state.stamp())?;
         ReachedLimit::for_pool(&pool, dimension).map(|limit| (limit.of.clone(), limit.dimension()))
     }
 
@@ -361,14 +385,14 @@ impl Run {
 impl EffectiveLimits {
     /// Refreshes the effective limits and priority if the schedules have changed or tenants have been handed over to
     /// the ledger.
-    fn refresh(&mut self, group: &SimulatedCluster, far: &FastPathQuotas) {
-        let rules = group.state.time_rules();
-        let versions = (rules.version(), far.handed_over);
+    fn refresh(&mut self, cluster: &SimulatedCluster, fast_path: &FastPathQuotas) {
+        let rules = cluster.state.time_rules();
+        let versions = (rules.version(), fast_path.handed_over);
         if self.versions.replace(versions) != Some(versions) {
-            let in_force = self.party.tenants.iter().map(|own| rules.effective_limits(own.scope).unwrap_or(*own));
-            let limited = in_force.filter(|limits| !limits.is_unlimited());
-            self.far = limited.clone().filter_map(|limits| far.tenant_index(limits.scope)).collect();
-            self.tenants = limited.filter(|limits| far.tenant_index(limits.scope).is_none()).collect();
+            let effective = self.party.tenants.iter().map(|base| rules.effective_limits(base.scope).unwrap_or(*base));
+            let limited = effective.filter(|limits| !limits.is_unlimited());
+            self.far = limited.clone().filter_map(|limits| fast_path.tenant_index(limits.scope)).collect();
+            self.tenants = limited.filter(|limits| fast_path.tenant_index(limits.scope).is_none()).collect();
             self.priority = self.party.priority.map(|priority| priority.with_rules(rules, self.party.key));
         }
     }

@@ -74,7 +74,7 @@ pub(crate) struct SimulatedCluster {
     pub(crate) behind: usize,
     /// The contacts that the leader has not processed yet.
     contacts: Vec<NodeMessage>,
-    /// The replies of the round in progress, which arrive at `replied_us`.
+    /// The replies of the round in progress, which arrive at `replies_due_us`.
     replies: Vec<Reply>,
     replied_us: u64,
     /// In a stepped run, the time until which the node sends no messages.
@@ -92,7 +92,7 @@ pub(crate) struct SimulatedCluster {
 
 impl SimulatedCluster {
     pub(crate) fn new(setup: Setup, now_us: u64) -> Self {
-        let mut group = Self {
+        let mut cluster = Self {
             holder: LeaseHolder::new(Rules::ALL),
             state: State::new(Rules::ALL),
             policy: Policy::new(setup.order.clone()),
@@ -113,20 +113,20 @@ impl SimulatedCluster {
             minute_us: 0,
             pools_version: 0,
         };
-        group.policy.start_term(TERM, group.boot());
+        cluster.policy.start_term(TERM, cluster.boot());
         let up = Op::NodeUp { node: NODE, boot_id: "replay".into(), life: 1 };
         if let [Outcome::Up(incarnation), ..] =
-            group.apply(vec![up, Op::Finalize { level: ledger::LEVEL }]).outcomes[..]
+            cluster.apply(vec![up, Op::Finalize { level: ledger::LEVEL }]).outcomes[..]
         {
-            group.holder.enable_all_kinds();
-            group.holder.node_up(NODE, incarnation, group.state.stamp());
+            cluster.holder.enable_all_kinds();
+            cluster.holder.node_up(NODE, incarnation, cluster.state.stamp());
         }
-        for (rule, _) in group.setup.rules.clone() {
-            let over = group.state.time_rules().version();
-            group.change_rules(TimeRuleChange::Set { rule, over, limits: Vec::new() });
+        for (rule, _) in cluster.setup.rules.clone() {
+            let version = cluster.state.time_rules().version();
+            cluster.change_rules(TimeRuleChange::Set { rule, over: version, limits: Vec::new() });
         }
-        group.advance_calendar();
-        group
+        cluster.advance_calendar();
+        cluster
     }
 
     /// Returns the time on the node's boot clock.
@@ -146,11 +146,16 @@ impl SimulatedCluster {
     }
 
     /// Registers a tenant's base limits with the schedules, if any schedule refers to the tenant.
-    pub(crate) fn register_tenant(&mut self, own: &TenantLimits) {
-        let known = self.state.time_rules().effective_limits(own.scope);
-        if known.is_some_and(|known| known.store_version() < own.version) {
-            let of = TimedSubject::Tenant(own.scope);
-            self.change_rules(TimeRuleChange::Hold { of, kinds: Vec::new(), keep: false, limits: Some(*own) });
+    pub(crate) fn register_tenant(&mut self, base: &TenantLimits) {
+        let known = self.state.time_rules().effective_limits(base.scope);
+        if known.is_some_and(|known| known.store_version() < base.version) {
+            let subject = TimedSubject::Tenant(base.scope);
+            self.change_rules(TimeRuleChange::Hold {
+                of: subject,
+                kinds: Vec::new(),
+                keep: false,
+                limits: Some(*base),
+            });
         }
     }
 
@@ -242,18 +247,18 @@ impl SimulatedCluster {
     /// Starts the quota periods and schedules that are due. All of them start on a minute boundary.
     fn advance_calendar(&mut self) {
         self.minute_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
-        let shown = self.setup.calendar.windows(self.now_us);
+        let current = self.setup.calendar.windows(self.now_us);
         let known = self.state.windows();
-        let day = shown.day;
-        let month = shown.month;
-        let quarter = shown.quarter;
-        if shown != known {
+        let day = current.day;
+        let month = current.month;
+        let quarter = current.quarter;
+        if current != known {
             // The ledger applies only the operations that advance a period, and ignores the others.
             self.apply(vec![Op::RollDay { day }, Op::RollMonth { month }, Op::RollQuarter { quarter }]);
-            self.holder.set_windows(shown, self.state.windows());
+            self.holder.set_windows(current, self.state.windows());
         }
-        let in_force = self.setup.rules.iter().filter(|(_, hours)| hours.contains(self.now_us));
-        let rules: Vec<Arc<str>> = in_force.map(|(rule, _)| rule.name.clone()).collect();
+        let active = self.setup.rules.iter().filter(|(_, hours)| hours.contains(self.now_us));
+        let rules: Vec<Arc<str>> = active.map(|(rule, _)| rule.name.clone()).collect();
         let known = self.state.time_rules().active();
         if rules.len() != known.len() || rules.iter().any(|rule| !known.contains(rule)) {
             self.change_rules(TimeRuleChange::Show { node: NODE, voters: vec![NODE], rules });

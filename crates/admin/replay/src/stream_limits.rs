@@ -19,7 +19,7 @@ pub struct StreamLimits {
     pub tenants: Vec<TenantLimits>,
     /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
-    /// The quota usage at the start of the run, for the tenants that no earlier party includes.
+    /// The quota usage at the start of the run, for the tenants that no earlier stream includes.
     pub used_before: Vec<PriorUsage>,
 }
 
@@ -53,13 +53,13 @@ impl KeyPriority {
     /// A schedule for the key takes precedence. Otherwise, a schedule for the key's tier applies, unless the key's
     /// priority differs from the tier's.
     pub(crate) fn with_rules(self, rules: &TimeRules, key: Scope) -> Self {
-        let set = |of: TimedSubject| match rules.value(&of, TimedKind::Priority) {
+        let set = |subject: TimedSubject| match rules.value(&subject, TimedKind::Priority) {
             Some((TimedValue::Priority(priority), _)) => Some(priority),
             _ => None,
         };
         let is_tiers = self.own == self.tier.priority().0;
-        let of_tier = || is_tiers.then(|| set(TimedSubject::Tier(self.tier.as_str().into()))).flatten();
-        Self { own: set(TimedSubject::Tenant(key)).or_else(of_tier).unwrap_or(self.own), ..self }
+        let tier_priority = || is_tiers.then(|| set(TimedSubject::Tier(self.tier.as_str().into()))).flatten();
+        Self { own: set(TimedSubject::Tenant(key)).or_else(tier_priority).unwrap_or(self.own), ..self }
     }
 
     /// Returns the effective priority of a request, given the priority that it chose, if any.

@@ -88,27 +88,29 @@ pub enum EstimateBias {
     /// The estimates are used unchanged.
     #[default]
     Likely,
-    /// Each estimated response is shorter by its leeway, each call is slightly faster, and the leader is twice as fast.
+    /// Each estimated response is shorter by its error margin, each call is slightly faster, and the leader is twice as
+    /// fast.
     Shorter,
-    /// Each estimated response is longer by its leeway, each call is slightly slower, and the leader is half as fast.
+    /// Each estimated response is longer by its error margin, each call is slightly slower, and the leader is half as
+    /// fast.
     Longer,
 }
 
 impl EstimateBias {
     /// Returns the usage and duration of a request under this assumption.
-    pub(crate) fn apply(self, used: Spend, took_us: u64, leeway: ErrorMargin) -> (Spend, u64) {
+    pub(crate) fn apply(self, used: Spend, duration_us: u64, error_margin: ErrorMargin) -> (Spend, u64) {
         let moved = match self {
-            Self::Likely => return (used, took_us),
+            Self::Likely => return (used, duration_us),
             Self::Shorter => u64::saturating_sub,
             Self::Longer => u64::saturating_add,
         };
         let used = Spend {
-            tokens: moved(used.tokens, leeway.output_tokens),
-            output_tokens: moved(used.output_tokens, leeway.output_tokens),
-            cost_nano_usd: moved(used.cost_nano_usd, leeway.cost_nano_usd),
+            tokens: moved(used.tokens, error_margin.output_tokens),
+            output_tokens: moved(used.output_tokens, error_margin.output_tokens),
+            cost_nano_usd: moved(used.cost_nano_usd, error_margin.cost_nano_usd),
             ..used
         };
-        (used, moved(took_us, leeway.took_us + took_us / DURATION_ERROR_DIVISOR))
+        (used, moved(duration_us, error_margin.took_us + duration_us / DURATION_ERROR_DIVISOR))
     }
 
     /// Returns the duration of a leader round under this assumption. With different limits, the leader's load differs
@@ -133,18 +135,18 @@ impl PromptSizeStats {
         (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
     }
 
-    /// Updates the statistics with a call from a stream whose responses are `own` times as long as those of other
-    /// streams.
-    pub(crate) fn record(&mut self, size: &RequestSize, own: f64, called: &CallDetails) {
-        let reserved = size.reserved.output_tokens as f64 * own;
+    /// Updates the statistics with a call from a stream whose responses are `relative_length` times as long as those of
+    /// other streams.
+    pub(crate) fn record(&mut self, size: &RequestSize, relative_length: f64, called: &CallDetails) {
+        let reserved = size.reserved.output_tokens as f64 * relative_length;
         let used = called.charged.output_tokens as f64;
         let expected = reserved * self.class_share(size);
-        for place in [Self::class(size), CLASSES] {
-            let sums = self.sums[place].iter_mut().zip([1.0, reserved, used]);
+        for index in [Self::class(size), CLASSES] {
+            let sums = self.sums[index].iter_mut().zip([1.0, reserved, used]);
             sums.for_each(|(sum, more)| *sum = *sum * CLASS_DECAY + more);
         }
-        let lately = self.lately.iter_mut().zip([expected, used]);
-        lately.for_each(|(sum, more)| *sum = *sum * MODEL_DECAY + more);
+        let recent = self.lately.iter_mut().zip([expected, used]);
+        recent.for_each(|(sum, more)| *sum = *sum * MODEL_DECAY + more);
     }
 
     /// Returns the fraction of the reserved output tokens that responses to prompts of this size use.
@@ -185,17 +187,17 @@ impl RequestFeatures {
 }
 
 impl UsageStats {
-    pub(crate) fn record(&mut self, asked: &RequestFeatures, called: &CallDetails) {
+    pub(crate) fn record(&mut self, features: &RequestFeatures, called: &CallDetails) {
         let [prompt, output] = split_tokens(called.charged);
         let took = called.took_us as f64;
-        let [asked_prompt, asked_output] = asked.tokens();
-        let expected = [asked_prompt, asked_output, asked.cost([prompt, output])];
+        let [expected_prompt, expected_output] = features.tokens();
+        let expected = [expected_prompt, expected_output, features.cost([prompt, output])];
         let charged = [prompt, output, called.charged.cost_nano_usd as f64];
         let add = |sum: &mut f64, more: f64| *sum = *sum * STREAM_DECAY + more;
         self.expected.iter_mut().zip(expected).for_each(|(sum, more)| add(sum, more));
         self.charged.iter_mut().zip(charged).for_each(|(sum, more)| add(sum, more));
         self.scatter =
-            self.scatter * STREAM_DECAY * STREAM_DECAY + (output - asked_output * self.relative_length()).powi(2);
+            self.scatter * STREAM_DECAY * STREAM_DECAY + (output - expected_output * self.relative_length()).powi(2);
         add(&mut self.calls, 1.0);
         add(&mut self.took, took);
         add(&mut self.output_squared, output * output);
@@ -212,13 +214,13 @@ impl UsageStats {
     ///
     /// Source: James and Stein, "Estimation with quadratic loss", 1961.
     pub(crate) fn shrinkage_factor(&self, all: &Self) -> f64 {
-        let own = self.relative_length();
+        let relative_length = self.relative_length();
         let difference = self.relative_length() - all.relative_length();
-        if own == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
+        if relative_length == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
             return 1.0;
         }
         let by_chance = (NOISE_FACTOR * self.scatter / (self.expected[1] * difference).powi(2)).min(1.0);
-        1.0 - by_chance * difference / own
+        1.0 - by_chance * difference / relative_length
     }
 
     /// Returns whether the weighted number of observed calls is at least `calls`.
@@ -228,26 +230,26 @@ impl UsageStats {
 
     /// Estimates the usage and duration of a request. If no call has been observed, the estimate is everything that the
     /// request asked for.
-    pub(crate) fn estimate(&self, asked: &RequestFeatures) -> (Spend, u64) {
-        let like = |at: usize, own: f64| {
-            if self.expected[at] > 0.0 { own * self.charged[at] / self.expected[at] } else { own }
+    pub(crate) fn estimate(&self, features: &RequestFeatures) -> (Spend, u64) {
+        let scale = |at: usize, baseline: f64| {
+            if self.expected[at] > 0.0 { baseline * self.charged[at] / self.expected[at] } else { baseline }
         };
-        let own = asked.tokens();
-        let [prompt, output] = [0, 1].map(|at| like(at, own[at]).round());
+        let baseline = features.tokens();
+        let [prompt, output] = [0, 1].map(|at| scale(at, baseline[at]).round());
         let used = Spend {
             tokens: (prompt + output) as u64,
             output_tokens: output as u64,
             // Quotas count the whole prompt, but rate limits might count only part of it.
-            extra_tokens: asked.size.prompt_tokens.saturating_sub(own[0] as u64),
-            cost_nano_usd: like(2, asked.cost([prompt, output])).round() as u64,
+            extra_tokens: features.size.prompt_tokens.saturating_sub(baseline[0] as u64),
+            cost_nano_usd: scale(2, features.cost([prompt, output])).round() as u64,
         };
         (used, self.duration_us(output))
     }
 
     /// Returns the uncertainty of the estimate for a request.
-    pub(crate) fn error_margin(&self, asked: &RequestFeatures) -> ErrorMargin {
+    pub(crate) fn error_margin(&self, features: &RequestFeatures) -> ErrorMargin {
         let [(likely, likely_us), (longer, longer_us)] = [1.0, 1.0 + SYSTEMATIC_ERROR]
-            .map(|times| self.estimate(&RequestFeatures { share: asked.share * times, ..*asked }));
+            .map(|times| self.estimate(&RequestFeatures { share: features.share * times, ..*features }));
         ErrorMargin {
             output_tokens: longer.output_tokens.saturating_sub(likely.output_tokens),
             cost_nano_usd: longer.cost_nano_usd.saturating_sub(likely.cost_nano_usd),

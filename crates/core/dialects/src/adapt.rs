@@ -49,8 +49,8 @@ impl Rewrites {
     pub(crate) fn revert(&self, event: &mut Event, seed: &str) {
         match event {
             Event::Open(Block::Tool { name, .. }) => {
-                if let Some((_, own)) = self.names.iter().find(|(short, _)| short == name) {
-                    name.clone_from(own);
+                if let Some((_, original)) = self.names.iter().find(|(short, _)| short == name) {
+                    name.clone_from(original);
                 }
             }
             Event::Open(block @ Block::Text) => {
@@ -58,9 +58,9 @@ impl Rewrites {
                     *block = Block::Tool { id: format!("call_{seed}"), name: name.clone() };
                 }
             }
-            Event::Signature(seal) | Event::Open(Block::Redacted(seal)) => {
+            Event::Signature(signature) | Event::Open(Block::Redacted(signature)) => {
                 if let Some((vendor, client)) = self.sealed_by {
-                    *seal = signatures::tag_signature(vendor, seal, client);
+                    *signature = signatures::tag_signature(vendor, signature, client);
                 }
             }
             Event::Stop(stop @ StopReason::End) if self.forced.is_some() => *stop = StopReason::Tool,
@@ -88,25 +88,25 @@ pub(crate) fn adapt_request(
     (from, to): (Family, Family),
     profile: Profile,
 ) -> Result<Adaptation, Error> {
-    let mut left_out = std::mem::take(&mut request.left_out);
+    let mut omitted = std::mem::take(&mut request.left_out);
     let mut changed = Vec::new();
     if part_repair::repair(request, profile) {
         changed.push("messages");
     }
-    let mut turned = Rewrites { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Rewrites::default() };
+    let mut rewrites = Rewrites { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Rewrites::default() };
     signatures::adapt(request, from, to);
     cache_breakpoints::limit(request, to);
-    adapt_sampling(request, profile, &mut left_out);
+    adapt_sampling(request, profile, &mut omitted);
     if !profile.model.verbosity && request.verbosity.take().is_some_and(|word| word != "medium") {
-        left_out.push("verbosity".into());
+        omitted.push("verbosity".into());
     }
-    emulate_forced_tool(request, profile, &mut turned, &mut left_out);
+    emulate_forced_tool(request, profile, &mut rewrites, &mut omitted);
     if !profile.model.prefill && request.turns.last().is_some_and(is_prefill) {
         request.push_part(Role::User, Part::Text(CONTINUE_PROMPT.into()));
     }
     if request.parallel == Some(false) && !profile.vendor.one_call && !request.tools.is_empty() {
         request.parallel = None;
-        left_out.push("parallel_tool_calls".into());
+        omitted.push("parallel_tool_calls".into());
     }
     if request.format == Format::Json && !profile.vendor.json_mode {
         request.format = Format::Text;
@@ -118,7 +118,7 @@ pub(crate) fn adapt_request(
     if !profile.vendor.pictures_in_results {
         request.turns.iter_mut().for_each(|turn| hoist_result_media(&mut turn.parts));
     }
-    rename_tools(request, profile.vendor.tool_name_max, &mut turned);
+    rename_tools(request, profile.vendor.tool_name_max, &mut rewrites);
     if profile.vendor.call_id_max > 0 {
         rename_calls(request, profile.vendor.call_id_max);
     }
@@ -127,8 +127,8 @@ pub(crate) fn adapt_request(
     }
     if !profile.vendor.blanks {
         let is_blank = |word: &mut String| word.trim().is_empty();
-        turned.stop_words = request.stop.extract_if(.., is_blank).filter(|word| !word.is_empty()).collect();
-        if turned.stop_words.iter().map(String::len).sum::<usize>() > STOP_BYTES_MAX {
+        rewrites.stop_words = request.stop.extract_if(.., is_blank).filter(|word| !word.is_empty()).collect();
+        if rewrites.stop_words.iter().map(String::len).sum::<usize>() > STOP_BYTES_MAX {
             let message =
                 "The stop sequences that contain only whitespace exceed 1,024 bytes, which is the limit. Remove some.";
             return Err(Error::invalid("stop", message));
@@ -136,32 +136,32 @@ pub(crate) fn adapt_request(
     }
     // Readers list a field once for each omitted element, and the list becomes a response header.
     let mut listed = HashSet::new();
-    left_out.retain(|field| listed.insert(field.clone()));
-    Ok(Adaptation { turned, left_out, changed })
+    omitted.retain(|field| listed.insert(field.clone()));
+    Ok(Adaptation { turned: rewrites, left_out: omitted, changed })
 }
 
 /// Removes sampling parameters that the model does not support. A parameter set to its default is not reported as
 /// omitted.
-fn adapt_sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'static, str>>) {
+fn adapt_sampling(request: &mut Request, profile: Profile, omitted: &mut Vec<Cow<'static, str>>) {
     let s = &mut request.sampling;
     let vendor = profile.vendor;
-    let taken = profile.model.sampling;
+    let support = profile.model.sampling;
     let has_penalties = vendor.penalties && profile.model.penalties;
-    let mut drop = |name: &'static str, value: &mut Option<f64>, usual: f64, is_taken: bool| {
-        if !is_taken && value.take().is_some_and(|value| value != usual) {
-            left_out.push(name.into());
+    let mut drop = |name: &'static str, value: &mut Option<f64>, default: f64, is_supported: bool| {
+        if !is_supported && value.take().is_some_and(|value| value != default) {
+            omitted.push(name.into());
         }
     };
     drop("presence_penalty", &mut s.presence_penalty, 0.0, has_penalties);
     drop("frequency_penalty", &mut s.frequency_penalty, 0.0, has_penalties);
-    drop("temperature", &mut s.temperature, 1.0, taken != SamplingSupport::None);
-    let has_top_p = taken == SamplingSupport::Both || taken == SamplingSupport::One && s.temperature.is_none();
+    drop("temperature", &mut s.temperature, 1.0, support != SamplingSupport::None);
+    let has_top_p = support == SamplingSupport::Both || support == SamplingSupport::One && s.temperature.is_none();
     drop("top_p", &mut s.top_p, 1.0, has_top_p);
-    for (name, value, is_taken) in
-        [("seed", &mut s.seed, vendor.seed), ("top_k", &mut s.top_k, vendor.top_k && taken != SamplingSupport::None)]
+    for (name, value, is_supported) in
+        [("seed", &mut s.seed, vendor.seed), ("top_k", &mut s.top_k, vendor.top_k && support != SamplingSupport::None)]
     {
-        if !is_taken && value.take().is_some() {
-            left_out.push(name.into());
+        if !is_supported && value.take().is_some() {
+            omitted.push(name.into());
         }
     }
     s.temperature = s.temperature.map(|value| value.min(vendor.temperature_max));
@@ -174,8 +174,8 @@ fn adapt_sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Co
 fn emulate_forced_tool(
     request: &mut Request,
     profile: Profile,
-    turned: &mut Rewrites,
-    left_out: &mut Vec<Cow<'static, str>>,
+    rewrites: &mut Rewrites,
+    omitted: &mut Vec<Cow<'static, str>>,
 ) {
     let Some(ToolChoice::Any(names)) = &request.choice else { return };
     if profile.model.forced_tools || request.tools.is_empty() {
@@ -184,17 +184,18 @@ fn emulate_forced_tool(
     let named: HashSet<&String> = names.iter().collect();
     let mut wanted = request.tools.iter().filter(|tool| named.is_empty() || named.contains(&tool.name));
     let (Some(Tool { name, schema, .. }), None) = (wanted.next(), wanted.next()) else {
-        let of_these = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
-        let wish = format!("<system-reminder>\nAnswer with a call of one of your tools{of_these}.\n</system-reminder>");
+        let tool_list = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
+        let instruction =
+            format!("<system-reminder>\nAnswer with a call of one of your tools{tool_list}.\n</system-reminder>");
         // Append the instruction at the end so that the preceding prompt can still be read from the cache.
-        request.push_part(Role::User, Part::Text(wish.into()));
+        request.push_part(Role::User, Part::Text(instruction.into()));
         request.choice = Some(ToolChoice::Auto);
-        left_out.push("tool_choice".into());
+        omitted.push("tool_choice".into());
         return;
     };
     let schema = schema.clone().unwrap_or_else(|| schema::NO_ARGUMENTS.to_owned());
     request.format = Format::Schema { name: None, schema, strict: None };
-    turned.forced = Some(name.clone());
+    rewrites.forced = Some(name.clone());
     (request.tools, request.choice, request.parallel) = (Vec::new(), None, None);
 }
 
@@ -215,12 +216,12 @@ fn add_system_text(request: &mut Request, text: &str) {
 /// turns, which provider caches rely on.
 fn demote_late_system_turns(request: &mut Request) {
     let turns = std::mem::take(&mut request.turns);
-    let mut began = false;
+    let mut has_started = false;
     for turn in turns {
-        began |= turn.role != Role::System;
+        has_started |= turn.role != Role::System;
         for part in turn.parts {
             match part {
-                Part::Text(text) if began && turn.role == Role::System => {
+                Part::Text(text) if has_started && turn.role == Role::System => {
                     let reminder = format!("<system-reminder>\n{}\n</system-reminder>", text.decode());
                     request.push_part(Role::User, Part::Text(reminder.into()));
                 }
@@ -243,19 +244,19 @@ fn hoist_result_media(parts: &mut Vec<Part>) {
         *parts = rest;
         images.extend(media);
     }
-    let behind = parts.iter().rposition(|part| matches!(part, Part::ToolResult { .. })).map_or(0, |at| at + 1);
-    parts.splice(behind..behind, images);
+    let after_results = parts.iter().rposition(|part| matches!(part, Part::ToolResult { .. })).map_or(0, |at| at + 1);
+    parts.splice(after_results..after_results, images);
 }
 
 /// Renames tools whose names the provider would reject. The new names are the same in every turn.
-fn rename_tools(request: &mut Request, most: usize, turned: &mut Rewrites) {
+fn rename_tools(request: &mut Request, max_len: usize, rewrites: &mut Rewrites) {
     for tool in &mut request.tools {
-        if let Some(short) = sanitize_name(&tool.name, most) {
-            turned.names.push((short.clone(), std::mem::replace(&mut tool.name, short)));
+        if let Some(short) = sanitize_name(&tool.name, max_len) {
+            rewrites.names.push((short.clone(), std::mem::replace(&mut tool.name, short)));
         }
     }
     let rename = |name: &mut String| {
-        if let Some(short) = sanitize_name(name, most) {
+        if let Some(short) = sanitize_name(name, max_len) {
             *name = short;
         }
     };
@@ -271,10 +272,10 @@ fn rename_tools(request: &mut Request, most: usize, turned: &mut Rewrites) {
 
 /// Replaces IDs that the provider would reject in both tool calls and tool results. The provider's own IDs are
 /// unchanged.
-fn rename_calls(request: &mut Request, most: usize) {
+fn rename_calls(request: &mut Request, max_len: usize) {
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
         if let Part::ToolUse(ToolUse { id, .. }) | Part::ToolResult { id, .. } = part
-            && let Some(short) = sanitize_name(id, most)
+            && let Some(short) = sanitize_name(id, max_len)
         {
             *id = short;
         }
@@ -283,12 +284,12 @@ fn rename_calls(request: &mut Request, most: usize) {
 
 /// Returns a replacement for a name that the provider would reject, or `None` if the name is valid. The replacement is
 /// a prefix of the name plus a hash that keeps it unique.
-pub(crate) fn sanitize_name(name: &str, most: usize) -> Option<String> {
+pub(crate) fn sanitize_name(name: &str, max_len: usize) -> Option<String> {
     const HASH_LEN: usize = 8;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-    if name.len() <= most && name.chars().all(is_plain) {
+    if name.len() <= max_len && name.chars().all(is_plain) {
         return None;
     }
-    let start: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).take(most - HASH_LEN - 1).collect();
+    let start: String = name.chars().map(|c| if is_plain(c) { c } else { '_' }).take(max_len - HASH_LEN - 1).collect();
     Some(format!("{start}_{}", &hex::encode(Sha256::digest(name))[..HASH_LEN]))
 }

@@ -40,11 +40,11 @@ impl FieldNames for MessagesFields {
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
-    let asked = parse_count_outline(body)?;
-    if asked.head.output_max.is_none() {
+    let outline = parse_count_outline(body)?;
+    if outline.head.output_max.is_none() {
         return Err(Error::invalid("max_tokens", "Missing required parameter: 'max_tokens'."));
     }
-    Ok(asked)
+    Ok(outline)
 }
 
 /// Parses the outline of a token counting request, which does not require `max_tokens`.

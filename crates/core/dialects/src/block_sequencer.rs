@@ -32,7 +32,7 @@ impl BlockSequencer {
 
     /// Returns whether a block has started and not yet ended.
     pub(crate) fn contains(&self, key: u64) -> bool {
-        self.open == Some(key) || self.waiting.iter().any(|lane| lane.key == key && !lane.has_ended)
+        self.open == Some(key) || self.waiting.iter().any(|block| block.key == key && !block.has_ended)
     }
 
     /// Starts a block. The block is buffered if another block is open.
@@ -49,28 +49,28 @@ impl BlockSequencer {
     pub(crate) fn push(&mut self, key: u64, event: Event, out: &mut Vec<Event>) {
         if self.open == Some(key) {
             out.push(event);
-        } else if let Some(lane) = self.waiting.iter_mut().find(|lane| lane.key == key && !lane.has_ended) {
-            lane.events.push(event);
+        } else if let Some(block) = self.waiting.iter_mut().find(|block| block.key == key && !block.has_ended) {
+            block.events.push(event);
         }
     }
 
     /// Ends a block. Ending the open block emits the blocks that were waiting for it.
     pub(crate) fn end(&mut self, key: u64, out: &mut Vec<Event>) {
         if self.open != Some(key) {
-            self.waiting.iter_mut().filter(|lane| lane.key == key).for_each(|lane| lane.has_ended = true);
+            self.waiting.iter_mut().filter(|block| block.key == key).for_each(|block| block.has_ended = true);
             return;
         }
         self.open = None;
-        while let (None, Some(lane)) = (self.open, self.waiting.pop_front()) {
-            out.extend(lane.events);
-            self.open = (!lane.has_ended).then_some(lane.key);
+        while let (None, Some(block)) = (self.open, self.waiting.pop_front()) {
+            out.extend(block.events);
+            self.open = (!block.has_ended).then_some(block.key);
         }
     }
 
     /// Ends all blocks and emits their buffered events.
     pub(crate) fn end_all(&mut self, out: &mut Vec<Event>) {
         self.open = None;
-        self.waiting.drain(..).for_each(|lane| out.extend(lane.events));
+        self.waiting.drain(..).for_each(|block| out.extend(block.events));
     }
 }
 

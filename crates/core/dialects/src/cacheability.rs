@@ -42,13 +42,13 @@ const EXTERNAL_REFERENCES: [&str; 7] = [
 const URL_FIELDS: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
 /// Returns the reason that a response depends on more than the request itself, or `None` if it does not.
-pub fn uncacheable_reason(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
-    if asked.kind.is_some_and(|kind| !kind.is_repeatable) {
+pub fn uncacheable_reason(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
+    if outline.kind.is_some_and(|kind| !kind.is_repeatable) {
         return Some("kind");
     }
     let Ok(Members(members)) = serde_json::from_slice(body) else { return Some("body") };
     let has = |name: &str| members.iter().any(|(known, raw)| known == name && !matches!(*raw, "null" | "[]" | "false"));
-    let of_responses = (asked.wire == Wire::Responses).then_some("prompt");
+    let of_responses = (outline.wire == Wire::Responses).then_some("prompt");
     let at_top = STATEFUL_FIELDS.into_iter().chain(["store"]).chain(of_responses).find(|name| has(name));
     let is_address = |name: &&str| {
         memmem::find_iter(body, name).any(|at| {

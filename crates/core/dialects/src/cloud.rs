@@ -94,11 +94,11 @@ impl Cloud {
         wire: Wire,
         model: &str,
         body: &[u8],
-        said: &ClaudeHeaders,
+        headers: &ClaudeHeaders,
     ) -> Result<Option<String>, Error> {
         let text = || simdutf8::basic::from_utf8(body).expect("a request is written as UTF-8");
         match wire {
-            Wire::Anthropic => claude::adapt_request(self, model, text(), said),
+            Wire::Anthropic => claude::adapt_request(self, model, text(), headers),
             Wire::Gemini => self.adapt_gemini(text()),
             Wire::Responses => openai::check_tools(self, text()).map(|()| None),
             Wire::Chat if self == Self::Vertex => {
@@ -118,20 +118,20 @@ impl Cloud {
 
     fn adapt_gemini(self, body: &str) -> Result<Option<String>, Error> {
         // Source: the features that `models.py` in google-genai rejects for Vertex.
-        let mut lacked = None;
+        let mut unsupported = None;
         visit(body, &["tools"], &mut |tool| {
             let searches = tool.iter().any(|(name, _)| matches!(&**name, "fileSearch" | "file_search"));
-            lacked = lacked.or(searches.then_some(("tools", "the `fileSearch` tool")));
+            unsupported = unsupported.or(searches.then_some(("tools", "the `fileSearch` tool")));
         });
         const FILES_HOST: &str = "generativelanguage.googleapis.com";
         if contains(body, FILES_HOST) {
             visit(body, &["contents", "parts", "fileData|file_data"], &mut |file| {
                 let is_uploaded = file.iter().any(|(_, raw)| raw.contains(FILES_HOST));
-                lacked = lacked.or(is_uploaded.then_some(("contents", "files uploaded to the Gemini API")));
+                unsupported = unsupported.or(is_uploaded.then_some(("contents", "files uploaded to the Gemini API")));
             });
         }
-        if let Some((member, what)) = lacked {
-            return Err(self.unsupported_error(member, what));
+        if let Some((member, feature)) = unsupported {
+            return Err(self.unsupported_error(member, feature));
         }
         // Vertex requires a role in each turn and rejects tool call IDs (vercel/ai#15664). It matches calls to results
         // by their order.
@@ -147,12 +147,12 @@ impl Cloud {
         Ok(without_ids.flatten().or(with_roles))
     }
 
-    fn unsupported_error(self, member: &'static str, what: &str) -> Error {
+    fn unsupported_error(self, member: &'static str, feature: &str) -> Error {
         let cloud = self.name();
         Error::invalid(
             member,
             format!(
-                "This model is served by {cloud}, which does not support {what}. Change the request, or use a model \
+                "This model is served by {cloud}, which does not support {feature}. Change the request, or use a model \
                  that is served directly by its vendor."
             ),
         )

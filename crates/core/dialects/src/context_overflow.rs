@@ -44,19 +44,19 @@ impl ContextOverflow {
     /// Extracts the details from an upstream error. Returns `None` if the error is not about context length.
     pub(crate) fn from_failure(failure: &Failure) -> Option<Self> {
         let text = failure.message.to_lowercase();
-        let is_it = matches!(failure.status, 400 | 413 | 422)
+        let is_overflow = matches!(failure.status, 400 | 413 | 422)
             && (failure.code.as_deref().is_some_and(|code| [CODE, "exceed_context_size_error"].contains(&code))
                 || PHRASES.iter().any(|phrase| text.contains(phrase)));
-        is_it.then(|| match extract_numbers(&text)[..] {
-            [prompt, output, most, ..] if text.contains('+') => {
-                Self { prompt: Some(prompt), output: Some(output), most: Some(most) }
+        is_overflow.then(|| match extract_numbers(&text)[..] {
+            [prompt, output, context_window, ..] if text.contains('+') => {
+                Self { prompt: Some(prompt), output: Some(output), most: Some(context_window) }
             }
-            [most, needed, prompt, output, ..] if prompt.saturating_add(output) == needed => {
-                Self { prompt: Some(prompt), output: Some(output), most: Some(most) }
+            [context_window, needed, prompt, output, ..] if prompt.saturating_add(output) == needed => {
+                Self { prompt: Some(prompt), output: Some(output), most: Some(context_window) }
             }
             // The request was rejected for exceeding the limit, so the larger number is the input length.
             [one, other, ..] => Self { prompt: Some(one.max(other)), output: None, most: Some(one.min(other)) },
-            [most] => Self { most: Some(most), ..Self::default() },
+            [context_window] => Self { most: Some(context_window), ..Self::default() },
             [] => Self::default(),
         })
     }
@@ -67,17 +67,21 @@ impl ContextOverflow {
         match family {
             Family::Openai => None,
             Family::Anthropic => Some(match (known, self.output) {
-                (Some((prompt, most)), Some(output)) if prompt < most => format!(
-                    "input length and `max_tokens` exceed context limit: {prompt} + {output} > {most}, decrease input length or \
+                (Some((prompt, context_window)), Some(output)) if prompt < context_window => format!(
+                    "input length and `max_tokens` exceed context limit: {prompt} + {output} > {context_window}, decrease input length or \
                      `max_tokens` and try again"
                 ),
-                (Some((prompt, most)), _) => format!("prompt is too long: {prompt} tokens > {most} maximum"),
+                (Some((prompt, context_window)), _) => {
+                    format!("prompt is too long: {prompt} tokens > {context_window} maximum")
+                }
                 (None, _) => "prompt is too long".to_owned(),
             }),
             Family::Gemini => Some(match known {
-                Some((prompt, most)) => {
+                Some((prompt, context_window)) => {
                     let needed = prompt.saturating_add(self.output.unwrap_or(0));
-                    format!("The input token count ({needed}) exceeds the maximum number of tokens allowed ({most}).")
+                    format!(
+                        "The input token count ({needed}) exceeds the maximum number of tokens allowed ({context_window})."
+                    )
                 }
                 None => "The input token count exceeds the maximum number of tokens allowed.".to_owned(),
             }),

@@ -18,17 +18,17 @@ pub struct Conversation {
 
 impl Conversation {
     /// Identifies the conversation of a request. Returns `None` if the input is a single text.
-    pub fn from_request(asked: &RequestOutline, body: &[u8]) -> Option<Self> {
-        let list = asked.wire.turns_field()?;
-        let mut turns = json::iter_elements(asked.member(body, list)?).map(|raw| JsonNode::new(list, raw));
+    pub fn from_request(outline: &RequestOutline, body: &[u8]) -> Option<Self> {
+        let list = outline.wire.turns_field()?;
+        let mut turns = json::iter_elements(outline.member(body, list)?).map(|raw| JsonNode::new(list, raw));
         let mut hash = DefaultHasher::new();
         hash_turn(&turns.find(is_user_turn)?, &mut hash);
-        let begun = hash.finish();
-        let answered = turns.find(|turn| !is_user_turn(turn)).map(|answer| {
-            hash_turn(&answer, &mut hash);
+        let first_turn_hash = hash.finish();
+        let first_exchange_hash = turns.find(|turn| !is_user_turn(turn)).map(|response| {
+            hash_turn(&response, &mut hash);
             hash.finish()
         });
-        Some(Self { begun, answered })
+        Some(Self { begun: first_turn_hash, answered: first_exchange_hash })
     }
 }
 

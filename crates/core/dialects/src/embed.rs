@@ -208,7 +208,7 @@ pub fn wants_base64(body: &[u8]) -> bool {
     struct EncodingField {
         encoding_format: Option<String>,
     }
-    serde_json::from_slice::<EncodingField>(body).is_ok_and(|asked| asked.encoding_format.as_deref() == Some("base64"))
+    serde_json::from_slice::<EncodingField>(body).is_ok_and(|field| field.encoding_format.as_deref() == Some("base64"))
 }
 
 /// Translates an embeddings response from one format to another.
@@ -282,9 +282,9 @@ pub fn usage(body: &[u8]) -> Option<Usage> {
         #[serde(default, rename = "usageMetadata", deserialize_with = "lenient")]
         of_gemini: Option<GeminiCounts>,
     }
-    let answer: UsageEnvelope<'_> = serde_json::from_slice(body).ok()?;
-    let usage = answer.usage.and_then(|raw| super::openai::usage::parse_usage(raw.get()));
-    usage.or_else(|| answer.of_gemini?.usage())
+    let response: UsageEnvelope<'_> = serde_json::from_slice(body).ok()?;
+    let usage = response.usage.and_then(|raw| super::openai::usage::parse_usage(raw.get()));
+    usage.or_else(|| response.of_gemini?.usage())
 }
 
 /// Returns the response body for Gemini's `countTokens`.

@@ -15,8 +15,8 @@ pub fn strip_end_user(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let metadata = member("metadata").and_then(|raw| serde_json::from_str(raw).ok()).map(|Members(inner)| inner);
     let in_metadata = metadata.iter().flatten().find(|(name, _)| name == "user_id").map(|(_, raw)| *raw);
-    let said: Vec<&str> = USER_FIELDS.into_iter().filter_map(member).chain(in_metadata).collect();
-    if said.is_empty() {
+    let identifiers: Vec<&str> = USER_FIELDS.into_iter().filter_map(member).chain(in_metadata).collect();
+    if identifiers.is_empty() {
         return None;
     }
     let mut has_metadata = false;
@@ -35,7 +35,7 @@ pub fn strip_end_user(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
             }
         }
     });
-    Some((said.into_iter().find_map(parse_name), written.into_bytes()))
+    Some((identifiers.into_iter().find_map(parse_name), written.into_bytes()))
 }
 
 fn parse_name(raw: &str) -> Option<String> {

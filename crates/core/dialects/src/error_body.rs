@@ -23,8 +23,8 @@ pub struct ErrorContent<'a> {
 }
 
 /// Builds an error body for `family`. `id` is the request ID, which is included if the format has a field for it.
-pub fn build(words: &ErrorContent<'_>, family: Family, id: &str) -> Value {
-    let ErrorContent { status, message, kind, param, code, ref details } = *words;
+pub fn build(content: &ErrorContent<'_>, family: Family, id: &str) -> Value {
+    let ErrorContent { status, message, kind, param, code, ref details } = *content;
     match family {
         Family::Openai => json!({"error": {"message": message, "type": kind, "param": param, "code": code}}),
         Family::Anthropic => json!({
@@ -42,8 +42,8 @@ pub fn build(words: &ErrorContent<'_>, family: Family, id: &str) -> Value {
 pub fn from_failure(failure: &Failure, family: Family, id: &str) -> Value {
     let Failure { status, message, param, .. } = failure;
     let full = ContextOverflow::from_failure(failure);
-    let words = full.and_then(|full| full.client_message(family));
-    let message = words.as_ref().unwrap_or(message);
+    let content = full.and_then(|full| full.client_message(family));
+    let message = content.as_ref().unwrap_or(message);
     let (kind, code) = match status {
         _ if full.is_some() => ("invalid_request_error", Some(context_overflow::CODE)),
         429 => ("requests", Some("rate_limit_exceeded")),
@@ -52,8 +52,8 @@ pub fn from_failure(failure: &Failure, family: Family, id: &str) -> Value {
         _ => ("server_error", failure.code.as_deref()),
     };
     let kind = if code == Some("upstream_error") { "upstream_error" } else { kind };
-    let words = ErrorContent { status: *status, message, kind, param: param.as_deref(), code, details: json!([]) };
-    build(&words, family, id)
+    let content = ErrorContent { status: *status, message, kind, param: param.as_deref(), code, details: json!([]) };
+    build(&content, family, id)
 }
 
 /// Returns whether an upstream error can be forwarded unchanged. The error must be from the client's API family and
@@ -66,8 +66,8 @@ pub fn can_forward(failure: &Failure, upstream: Wire, client: Wire) -> bool {
 /// Returns whether an error body has the structure of `family`. Cloud platforms also return errors in their own
 /// structures.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
-    let said = crate::shape::parse_tree(body).unwrap_or_default();
-    said["error"]["message"].is_string() && (family != Family::Anthropic || said["type"] == "error")
+    let parsed = crate::shape::parse_tree(body).unwrap_or_default();
+    parsed["error"]["message"].is_string() && (family != Family::Anthropic || parsed["type"] == "error")
 }
 
 /// Maps an HTTP status for `family`. Each family has its own status for overload errors.

@@ -31,12 +31,12 @@ pub fn parse_error(family: Family, status: u16, body: &[u8]) -> Failure {
     if !failure.message.is_empty() {
         return failure;
     }
-    let said = match crate::shape::parse_tree(&*text) {
+    let extracted_message = match crate::shape::parse_tree(&*text) {
         Some(value) => find_message(&value),
         None => Some(text.trim()).filter(|text| !text.is_empty() && !text.starts_with('<')).map(str::to_owned),
     };
-    match said {
-        Some(said) => Failure { message: said.chars().take(TEXT_MAX).collect(), ..failure },
+    match extracted_message {
+        Some(extracted_message) => Failure { message: extracted_message.chars().take(TEXT_MAX).collect(), ..failure },
         None => {
             let message = format!("The provider returned HTTP status {status}.");
             Failure { message, code: Some("upstream_error".to_owned()), ..failure }
@@ -107,9 +107,9 @@ pub fn detect_failed_response(client: Wire, wire: Wire, body: &[u8]) -> Option<F
     let named = || serde_json::from_str::<UsageFields<'_>>(text).ok()?.usage.and_then(|raw| parse_usage(raw.get()));
     let failed = events.iter().find_map(|event| if let Event::Failed(failed) = event { Some(failed) } else { None });
     if let Some(failed) = failed {
-        let said =
+        let extracted_message =
             if failed.message.is_empty() { parse_error(wire.family(), failed.status, body) } else { failed.clone() };
-        return Some(FailedResponse { failure: said, usage: named() });
+        return Some(FailedResponse { failure: extracted_message, usage: named() });
     }
     let ModelResponse { blocks, stop, usage, .. } = ModelResponse::from_events(events);
     let broken = |message: &str| {
@@ -134,8 +134,8 @@ fn has_no_choices(wire: Wire, body: &[u8]) -> bool {
         _ => return false,
     };
     let Some(at) = memmem::find(body, list.as_bytes()) else { return true };
-    let mut signs = body[at + list.len()..].iter().filter(|byte| !byte.is_ascii_whitespace());
-    (signs.next(), signs.next(), signs.next()) == (Some(&b':'), Some(&b'['), Some(&b']'))
+    let mut tokens = body[at + list.len()..].iter().filter(|byte| !byte.is_ascii_whitespace());
+    (tokens.next(), tokens.next(), tokens.next()) == (Some(&b':'), Some(&b'['), Some(&b']'))
 }
 
 #[cfg(test)]

@@ -159,13 +159,13 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Rejects a field that the client depends on, unless the field is absent or has the default value `usual`.
+    /// Rejects a field that the client depends on, unless the field is absent or has the default value `default`.
     ///
     /// # Errors
     /// Returns an error that names the field if it has any other value.
-    pub(crate) fn reject_unless(&mut self, name: &str, usual: &str) -> Result<(), Error> {
+    pub(crate) fn reject_unless(&mut self, name: &str, default: &str) -> Result<(), Error> {
         match self.take(name) {
-            Some(raw) if raw != usual => Err(self.unsupported_error(name)),
+            Some(raw) if raw != default => Err(self.unsupported_error(name)),
             _ => Ok(()),
         }
     }
@@ -354,7 +354,7 @@ impl<'a> Members<'a> {
         cursor.end().map(|()| Self(members))
     }
 
-    /// Parses a request body as an object, like [`Self::of`].
+    /// Parses a request body as an object, like [`Self::parse`].
     pub(crate) fn from_body(body: &'a [u8]) -> Option<Self> {
         Self::parse(simdutf8::basic::from_utf8(body).ok()?)
     }

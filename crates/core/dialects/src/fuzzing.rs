@@ -51,8 +51,8 @@ pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
             continue;
         }
         let case = cases.last_mut().expect("a file begins with a case");
-        if let Some(who) = line.strip_prefix("-- ") {
-            case.expected.push((who.to_owned(), String::new()));
+        if let Some(format_name) = line.strip_prefix("-- ") {
+            case.expected.push((format_name.to_owned(), String::new()));
             continue;
         }
         let text = case.expected.last_mut().map_or(&mut case.said, |(_, text)| text);
@@ -81,12 +81,12 @@ pub fn seeds(folder: &str, dialect: &str) -> Vec<String> {
     }
     let path = format!("src/tests/fixtures/{folder}/{dialect}.txt");
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("there are fixtures");
-    let mut said: Vec<(String, String)> = parse_cases(&text).into_iter().map(|case| (case.name, case.said)).collect();
-    if said[0].0 == "base" {
-        let base = said.remove(0).1;
-        said.iter_mut().for_each(|(_, said)| *said = merge_case(&base, said));
+    let mut inputs: Vec<(String, String)> = parse_cases(&text).into_iter().map(|case| (case.name, case.said)).collect();
+    if inputs[0].0 == "base" {
+        let base = inputs.remove(0).1;
+        inputs.iter_mut().for_each(|(_, inputs)| *inputs = merge_case(&base, inputs));
     }
-    said.into_iter().map(|(_, said)| said.trim_end().to_owned()).collect()
+    inputs.into_iter().map(|(_, inputs)| inputs.trim_end().to_owned()).collect()
 }
 
 fn wire(dialect: &str) -> Wire {
@@ -123,11 +123,11 @@ fn meta() -> ResponseMeta {
 pub fn request(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
-    let Ok(asked) = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, bytes) else { return };
-    asked.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
+    let Ok(outline) = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, bytes) else { return };
+    outline.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
     let body = Bytes::copy_from_slice(bytes);
     for (name, to) in NAMES {
-        let output_max = asked.head.output_max;
+        let output_max = outline.head.output_max;
         let changes = RequestChanges {
             model: "up",
             output_max,
@@ -135,7 +135,7 @@ pub fn request(dialect: &str, bytes: &[u8]) {
             profile: models::Profile::lookup(to, None, "up"),
             caching: chat::PromptCaching::Off,
         };
-        if let Ok(out) = build_upstream_body(&asked, &body, to, changes) {
+        if let Ok(out) = build_upstream_body(&outline, &body, to, changes) {
             assert_json(&out.body.to_bytes(), dialect, name);
         }
     }
@@ -153,13 +153,14 @@ pub fn embeddings(bytes: &[u8]) {
     let body = Bytes::copy_from_slice(bytes);
     let usage = embed::usage(bytes).unwrap_or_default();
     for from in forms {
-        let asked = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, bytes);
+        let outline = Wire::parse_outline(&Route { model: Some("m".into()), ..Route::from_wire(from) }, bytes);
         for to in forms {
-            if let Ok(answer) = embed::translate_response(to, from, bytes, "m", &usage, bytes.len().is_multiple_of(2)) {
-                assert_json(&answer, "an answer", "embeddings");
+            if let Ok(response) = embed::translate_response(to, from, bytes, "m", &usage, bytes.len().is_multiple_of(2))
+            {
+                assert_json(&response, "an answer", "embeddings");
             }
-            let Ok(asked) = &asked else { continue };
-            asked.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
+            let Ok(outline) = &outline else { continue };
+            outline.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
             let changes = RequestChanges {
                 model: "up",
                 output_max: None,
@@ -167,7 +168,7 @@ pub fn embeddings(bytes: &[u8]) {
                 profile: models::Profile::lookup(to, None, "up"),
                 caching: chat::PromptCaching::Off,
             };
-            if let Ok(out) = build_upstream_body(asked, &body, to, changes) {
+            if let Ok(out) = build_upstream_body(outline, &body, to, changes) {
                 assert_json(&out.body.to_bytes(), "a request", "embeddings");
             }
         }
@@ -185,9 +186,9 @@ pub fn response(dialect: &str, bytes: &[u8]) {
     if Reader::new(wire, "s").parse_response(bytes, &mut events).is_err() {
         return;
     }
-    let answer = ModelResponse::from_events(events);
+    let response = ModelResponse::from_events(events);
     for (name, to) in NAMES {
-        assert_json(&write_response(to, &answer, &meta()), dialect, name);
+        assert_json(&write_response(to, &response, &meta()), dialect, name);
     }
 }
 
@@ -233,8 +234,9 @@ impl EventInspector for StreamCheck {
 }
 
 fn parse_stream(wire: Wire, bytes: &[u8], cuts: &[usize]) -> Vec<Event> {
-    let seen = ResponseSummary::new(Meter::new(Tokenizer::Bytes));
-    let mut listening = StreamCheck { reader: Reader::new(wire, "s"), events: Vec::new(), seen, broken: false };
+    let summary = ResponseSummary::new(Meter::new(Tokenizer::Bytes));
+    let mut listening =
+        StreamCheck { reader: Reader::new(wire, "s"), events: Vec::new(), seen: summary, broken: false };
     let mut scanner = Scanner::new(EVENT_BYTES_MAX);
     let mut at: Vec<usize> = cuts.iter().map(|cut| cut % (bytes.len() + 1)).collect();
     at.extend([0, bytes.len()]);

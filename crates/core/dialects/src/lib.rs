@@ -282,7 +282,7 @@ impl Wire {
         if let Some(kind) = route.kind {
             return endpoints::parse_outline(kind, body);
         }
-        let mut asked = match route.wire {
+        let mut outline = match route.wire {
             Self::Chat => openai::parse_outline(body)?,
             Self::Responses => responses::parse_outline(body)?,
             Self::Anthropic => anthropic::parse_outline(body)?,
@@ -290,10 +290,10 @@ impl Wire {
             Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => embed::parse_outline(route.wire, body)?,
         };
         if let Some(model) = &route.model {
-            asked.head.model.clone_from(model);
+            outline.head.model.clone_from(model);
         }
-        asked.head.stream |= route.stream;
-        Ok(asked)
+        outline.head.stream |= route.stream;
+        Ok(outline)
     }
 
     /// Returns the upstream request path for this format, relative to the base URL.
@@ -336,7 +336,7 @@ enum FormatReader {
 impl Reader {
     /// Creates a reader for `wire`. `seed` is used to generate IDs that the upstream does not provide.
     pub fn new(wire: Wire, seed: &str) -> Self {
-        let reading = match wire {
+        let format_reader = match wire {
             Wire::Anthropic => FormatReader::Anthropic(anthropic::stream::Reader::default()),
             Wire::Gemini => FormatReader::Gemini(gemini::stream::Reader::new(seed)),
             Wire::Responses => FormatReader::Responses(responses::stream::Reader::default()),
@@ -345,7 +345,7 @@ impl Reader {
             }
         };
         Self {
-            reading,
+            reading: format_reader,
             turned: Rewrites::default(),
             seed: seed.to_owned(),
             cutter: None,
@@ -355,16 +355,16 @@ impl Reader {
 
     /// Configures the reader to reverse the rewrites that were applied to the request.
     #[must_use]
-    pub fn with_rewrites(self, turned: Rewrites) -> Self {
-        Self { cutter: StopFilter::new(&turned.stop_words), turned, ..self }
+    pub fn with_rewrites(self, rewrites: Rewrites) -> Self {
+        Self { cutter: StopFilter::new(&rewrites.stop_words), turned: rewrites, ..self }
     }
 
     fn revert_rewrites(&mut self, events: &mut Vec<Event>, from: usize) {
         if !self.turned.is_empty() {
             events[from..].iter_mut().for_each(|event| self.turned.revert(event, &self.seed));
         }
-        if let Some(cutter) = &mut self.cutter {
-            cutter.apply(events, from);
+        if let Some(stop_filter) = &mut self.cutter {
+            stop_filter.apply(events, from);
         }
     }
 
@@ -496,13 +496,13 @@ impl Writer {
 }
 
 /// Serializes a non-streaming response in the given format.
-pub fn write_response(wire: Wire, answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+pub fn write_response(wire: Wire, response: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     match wire {
-        Wire::Anthropic => anthropic::reply::serialize_response(answer, meta),
-        Wire::Gemini => gemini::reply::serialize_response(answer, meta),
-        Wire::Responses => responses::reply::serialize_response(answer, meta),
+        Wire::Anthropic => anthropic::reply::serialize_response(response, meta),
+        Wire::Gemini => gemini::reply::serialize_response(response, meta),
+        Wire::Responses => responses::reply::serialize_response(response, meta),
         Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            openai::reply::serialize_response(answer, meta)
+            openai::reply::serialize_response(response, meta)
         }
     }
 }

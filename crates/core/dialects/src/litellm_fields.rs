@@ -38,12 +38,12 @@ pub struct PlainRequest {
 }
 
 /// Removes the LiteLLM-specific fields from a request. Returns `None` if there are none.
-pub fn strip_litellm_fields(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequest> {
+pub fn strip_litellm_fields(outline: &RequestOutline, body: &[u8]) -> Option<PlainRequest> {
     let has_tags = |raw: &str| {
         Fields::parse("", raw).ok().and_then(|mut fields| fields.take("tags")).is_some_and(|tags| tags.starts_with('['))
     };
-    let in_metadata = asked.member(body, "metadata").is_some_and(has_tags);
-    if !in_metadata && LITELLM_FIELDS.iter().all(|name| asked.field_range(name).is_none()) {
+    let in_metadata = outline.member(body, "metadata").is_some_and(has_tags);
+    if !in_metadata && LITELLM_FIELDS.iter().all(|name| outline.field_range(name).is_none()) {
         return None;
     }
     let Members(members) = Members::from_body(body)?;
@@ -52,7 +52,7 @@ pub fn strip_litellm_fields(asked: &RequestOutline, body: &[u8]) -> Option<Plain
         serde_json::from_str::<String>(tags.first()?.raw).ok()
     };
     let mut tag = None;
-    let mut left_out = Vec::new();
+    let mut omitted = Vec::new();
     let written = object_text(|o| {
         for (name, raw) in &members {
             if let Some(known) = LITELLM_FIELDS.into_iter().find(|known| known == name) {
@@ -60,7 +60,7 @@ pub fn strip_litellm_fields(asked: &RequestOutline, body: &[u8]) -> Option<Plain
                 match known {
                     "tags" => tag = tag.take().or_else(|| first(raw)),
                     "litellm_metadata" => tag = tag.take().or_else(within),
-                    other => left_out.push(other),
+                    other => omitted.push(other),
                 }
                 continue;
             }
@@ -77,7 +77,7 @@ pub fn strip_litellm_fields(asked: &RequestOutline, body: &[u8]) -> Option<Plain
             }
         }
     });
-    Some(PlainRequest { body: written.into_bytes(), tag, left_out })
+    Some(PlainRequest { body: written.into_bytes(), tag, left_out: omitted })
 }
 
 #[cfg(test)]

@@ -149,17 +149,17 @@ static RAW_TABLE: LazyLock<toml::Table> =
 pub fn is_openai_host(host: &str) -> bool {
     ["openai.com", "openai.azure.com", "services.ai.azure.com"]
         .iter()
-        .any(|own| host.strip_suffix(own).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+        .any(|domain| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
 }
 
 impl Profile {
     /// Looks up the profile of a model that is called in the format `wire` at `host`. A `host` of `None` means a
     /// self-hosted server.
     pub fn lookup(wire: Wire, host: Option<&str>, model: &str) -> Self {
-        let is_openais = host.is_some_and(is_openai_host);
+        let is_openai = host.is_some_and(is_openai_host);
         let (vendor, models) = match wire {
-            Wire::Responses => ("responses", if is_openais { "openai" } else { "compatible" }),
-            Wire::Chat | Wire::Embeddings if is_openais => ("openai", "openai"),
+            Wire::Responses => ("responses", if is_openai { "openai" } else { "compatible" }),
+            Wire::Chat | Wire::Embeddings if is_openai => ("openai", "openai"),
             Wire::Chat | Wire::Embeddings => ("compatible", "compatible"),
             wire => (wire.family().vendor().name, wire.family().vendor().name),
         };
@@ -190,9 +190,9 @@ impl Profile {
                 model.insert(name.clone(), value.clone());
             }
         }
-        let wrong = |error: toml::de::Error| error.to_string().trim().replace('\n', " ");
-        let vendor: Vendor = vendor.try_into().map_err(wrong)?;
-        let model: Model = model.try_into().map_err(wrong)?;
+        let format_error = |error: toml::de::Error| error.to_string().trim().replace('\n', " ");
+        let vendor: Vendor = vendor.try_into().map_err(format_error)?;
+        let model: Model = model.try_into().map_err(format_error)?;
         Ok(Self { vendor: Box::leak(Box::new(vendor)), model: Box::leak(Box::new(model)) })
     }
 
@@ -268,29 +268,29 @@ impl Model {
         let display = fields.take("display");
         let off = self.off.as_deref().unwrap_or("adaptive");
         // Budgets are accepted by all models older than the first one that dropped sampling parameters.
-        let taken = match (kind.as_str(), self.thinking) {
+        let supported = match (kind.as_str(), self.thinking) {
             ("enabled", ThinkingStyle::Effort) if self.sampling == SamplingSupport::None => "adaptive",
             ("disabled" | "between_tools", ThinkingStyle::Effort) => off,
             ("adaptive" | "between_tools", ThinkingStyle::Budget | ThinkingStyle::None) => "disabled",
             _ => return None,
         };
-        (taken != kind).then(|| {
+        (supported != kind).then(|| {
             object_text(|o| {
-                o.text("type", taken);
-                if let Some(display) = display.filter(|_| taken == "adaptive") {
+                o.text("type", supported);
+                if let Some(display) = display.filter(|_| supported == "adaptive") {
                     o.raw("display", display);
                 }
             })
         })
     }
 
-    /// Returns the supported effort level nearest to `how`, preferring the higher level on a tie. Returns `None` if the
-    /// model may decide for itself or does not support reasoning.
-    pub(crate) fn effort(&'static self, how: Thinking) -> Option<&'static str> {
+    /// Returns the supported effort level nearest to `thinking`, preferring the higher level on a tie. Returns `None`
+    /// if the model may decide for itself or does not support reasoning.
+    pub(crate) fn effort(&'static self, thinking: Thinking) -> Option<&'static str> {
         if self.thinking == ThinkingStyle::None {
             return None;
         }
-        let wanted = match how {
+        let wanted = match thinking {
             Thinking::Free => return None,
             Thinking::Off => match &self.off {
                 Some(word) => return Some(word),

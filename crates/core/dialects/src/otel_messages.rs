@@ -68,15 +68,16 @@ pub fn from_response(from: Wire, body: &Bytes) -> Option<String> {
             scanner.finish(&mut read);
         }
     }
-    let answer = ModelResponse::from_events(read.events);
-    let end = match answer.stop {
+    let response = ModelResponse::from_events(read.events);
+    let end = match response.stop {
         None | Some(StopReason::Malformed) => "error",
         Some(StopReason::End | StopReason::Sequence(_) | StopReason::Pause) => "stop",
         Some(StopReason::Length | StopReason::Context) => "length",
         Some(StopReason::Tool) => "tool_call",
         Some(StopReason::Filter | StopReason::Refusal) => "content_filter",
     };
-    let put_all = |all: &mut Array<'_>| answer.blocks.iter().for_each(|said| write_block(all, said));
+    let put_all =
+        |all: &mut Array<'_>| response.blocks.iter().for_each(|block_content| write_block(all, block_content));
     let put = |message: &mut Object<'_>| {
         message.text("role", "assistant").array("parts", put_all).text("finish_reason", end);
     };
@@ -116,12 +117,12 @@ fn write_part(all: &mut Array<'_>, part: &Part) {
     }
 }
 
-fn write_block(all: &mut Array<'_>, said: &BlockContent) {
-    match &said.block {
-        Block::Text => write_text(all, "text", &said.text),
-        Block::Thinking => write_text(all, "reasoning", &said.text),
-        Block::Refusal => write_text(all, "refusal", &said.text),
-        Block::Tool { id, name } => write_call(all, id, name, &said.text),
+fn write_block(all: &mut Array<'_>, block_content: &BlockContent) {
+    match &block_content.block {
+        Block::Text => write_text(all, "text", &block_content.text),
+        Block::Thinking => write_text(all, "reasoning", &block_content.text),
+        Block::Refusal => write_text(all, "refusal", &block_content.text),
+        Block::Tool { id, name } => write_call(all, id, name, &block_content.text),
         Block::Redacted(_) => {}
     }
 }

@@ -36,51 +36,51 @@ pub struct UpstreamBody {
 /// # Errors
 /// Returns an error that names the field if the upstream's format cannot express part of the request.
 pub fn build_upstream_body(
-    asked: &RequestOutline,
+    outline: &RequestOutline,
     body: &Bytes,
     to: Wire,
     changes: RequestChanges<'_>,
 ) -> Result<UpstreamBody, Error> {
     let cap = changes.output_max;
-    let output_max = clamp_output_cap(asked, to, changes);
+    let output_max = clamp_output_cap(outline, to, changes);
     let changes = RequestChanges { output_max, ..changes };
     let mut changed = Vec::new();
     if cap.is_some_and(|cap| cap > 0) && cap != output_max {
         changed.push("max_tokens");
     }
-    if asked.wire == to {
-        return Ok(build_untranslated_body(asked, body, changes, changed));
+    if outline.wire == to {
+        return Ok(build_untranslated_body(outline, body, changes, changed));
     }
     let text = from_utf8(body).expect("the body was read as UTF-8");
     if to.is_embedding() {
-        let body = embed::translate(asked.wire, to, text, changes.model)?;
+        let body = embed::translate(outline.wire, to, text, changes.model)?;
         return Ok(UpstreamBody { body: Bytes::from(body).into(), ..UpstreamBody::default() });
     }
-    if asked.head.choices > 1 {
-        return Err(fields::unsupported_error(if asked.wire == Wire::Gemini {
+    if outline.head.choices > 1 {
+        return Err(fields::unsupported_error(if outline.wire == Wire::Gemini {
             "generationConfig.candidateCount"
         } else {
             "n"
         }));
     }
-    let mut request = chat::Request { bytes: text.len() + text.len() / 16 + 256, ..read_request(asked.wire, text)? };
+    let mut request = chat::Request { bytes: text.len() + text.len() / 16 + 256, ..read_request(outline.wire, text)? };
     if !changes.profile.is_claude() {
         billing_header::remove(&mut request);
     }
-    let fitted = adapt::adapt_request(&mut request, (asked.wire.family(), to.family()), changes.profile)?;
+    let fitted = adapt::adapt_request(&mut request, (outline.wire.family(), to.family()), changes.profile)?;
     changed.extend(fitted.changed);
     if to == Wire::Anthropic {
         cache_breakpoints::insert(&mut request, changes);
     }
     let written = match to {
-        Wire::Anthropic => anthropic::write::write_request(&request, &asked.head, changes),
+        Wire::Anthropic => anthropic::write::write_request(&request, &outline.head, changes),
         Wire::Gemini => gemini::write::write_request(&request, changes),
-        Wire::Responses => responses::write::write_request(&request, &asked.head, changes),
+        Wire::Responses => responses::write::write_request(&request, &outline.head, changes),
         Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            openai::write::write_request(&request, &asked.head, changes)
+            openai::write::write_request(&request, &outline.head, changes)
         }
     };
-    let written = written.map_err(|error| error.for_client(asked.wire))?;
+    let written = written.map_err(|error| error.for_client(outline.wire))?;
     Ok(UpstreamBody {
         body: share_memory(body, written.into()),
         turned: fitted.turned,
@@ -101,11 +101,11 @@ fn build_untranslated_body(
     if has_other_effort {
         changed.push("reasoning_effort");
     }
-    let is_anthropics = to != Wire::Anthropic || changes.profile.is_claude();
-    let takes_out = signatures::may_have_foreign(to, body) || !is_anthropics && billing_header::may_be_present(body);
+    let is_anthropic = to != Wire::Anthropic || changes.profile.is_claude();
+    let takes_out = signatures::may_have_foreign(to, body) || !is_anthropic && billing_header::may_be_present(body);
     if !takes_out {
         if to == Wire::Anthropic
-            && is_anthropics
+            && is_anthropic
             && let Some(repaired) = anthropic::repair::repair_request(&written.to_bytes())
         {
             changed.push("messages");
@@ -116,17 +116,17 @@ fn build_untranslated_body(
     let written = written.to_bytes();
     let written = signatures::strip_foreign(to, &written).map_or(written, Bytes::from);
     let written =
-        if is_anthropics { written } else { billing_header::strip_from_body(&written).map_or(written, Bytes::from) };
+        if is_anthropic { written } else { billing_header::strip_from_body(&written).map_or(written, Bytes::from) };
     let repaired =
-        if to == Wire::Anthropic && is_anthropics { anthropic::repair::repair_request(&written) } else { None };
+        if to == Wire::Anthropic && is_anthropic { anthropic::repair::repair_request(&written) } else { None };
     let written = repaired.map_or(written, Bytes::from);
     UpstreamBody { body: share_memory(body, written), changed, ..UpstreamBody::default() }
 }
 
 /// Clamps the client's or the gateway's output token limit to the model's range. A limit of 0 is kept in passthrough
 /// requests, because Anthropic clients use it to warm the cache.
-fn clamp_output_cap(asked: &RequestOutline, to: Wire, changes: RequestChanges<'_>) -> Option<u64> {
-    let fills_cache = |cap: &u64| *cap == 0 && asked.wire == to;
+fn clamp_output_cap(outline: &RequestOutline, to: Wire, changes: RequestChanges<'_>) -> Option<u64> {
+    let fills_cache = |cap: &u64| *cap == 0 && outline.wire == to;
     changes.output_max.map(|cap| if fills_cache(&cap) { cap } else { changes.profile.clamp_output_cap(cap) })
 }
 

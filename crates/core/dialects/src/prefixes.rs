@@ -35,12 +35,12 @@ struct PrefixHasher {
 impl Prefixes {
     /// Computes the prefix hashes of a request. Parts are hashed in the order in which a model receives them: tools,
     /// instructions, then turns.
-    pub fn from_request(asked: &RequestOutline, body: &[u8]) -> Self {
+    pub fn from_request(outline: &RequestOutline, body: &[u8]) -> Self {
         let mut reader = PrefixHasher::default();
-        let list = asked.wire.turns_field();
-        let turns = list.and_then(|list| elements(list, asked.member(body, list)?).ok());
-        asked.member(body, "tools").into_iter().for_each(|tools| reader.add(tools.as_bytes()));
-        let others = asked.prompts(body).filter(|(name, _)| turns.is_none() || Some(*name) != list);
+        let list = outline.wire.turns_field();
+        let turns = list.and_then(|list| elements(list, outline.member(body, list)?).ok());
+        outline.member(body, "tools").into_iter().for_each(|tools| reader.add(tools.as_bytes()));
+        let others = outline.prompts(body).filter(|(name, _)| turns.is_none() || Some(*name) != list);
         let (of_list, before): (Vec<_>, Vec<_>) = others.partition(|(name, _)| Some(*name) == list);
         before.into_iter().chain(of_list).for_each(|(_, raw)| reader.add_texts(raw));
 

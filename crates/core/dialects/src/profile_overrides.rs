@@ -32,16 +32,16 @@ impl ProfileOverrides {
             Some(Some("compatible")) => None,
             Some(_) => return Err(OverrideError("of: must be `openai` or `compatible`".to_owned())),
         };
-        let own = Wire::GENERATIVE.map(|wire| {
+        let profiles = Wire::GENERATIVE.map(|wire| {
             let profile = Profile::lookup(wire, host, model).with_overrides(&lines)?;
             Ok((wire, profile))
         });
-        own.into_iter().collect::<Result<_, String>>().map(Self).map_err(OverrideError)
+        profiles.into_iter().collect::<Result<_, String>>().map(Self).map_err(OverrideError)
     }
 
     /// Returns the profile for `wire`, or `None` if the operator configured no overrides.
     pub fn get(&self, wire: Wire) -> Option<Profile> {
-        self.0.iter().find(|(own, _)| *own == wire).map(|(_, profile)| *profile)
+        self.0.iter().find(|(profile_wire, _)| *profile_wire == wire).map(|(_, profile)| *profile)
     }
 }
 

@@ -90,15 +90,15 @@ pub struct ProviderTool {
 }
 
 /// Returns the provider-run tools of a request.
-pub fn find(asked: &RequestOutline, body: &[u8]) -> Vec<ProviderTool> {
-    let lists = asked.tool_lists(body).flat_map(|list| json::iter_elements(from_utf8(list).unwrap_or_default()));
-    let mut tools: Vec<_> = lists.flat_map(|raw| read(asked.wire, raw)).take(TOOLS_MAX).collect();
-    if asked.wire == Wire::Responses {
-        let client_cap = asked.member(body, "max_tool_calls").and_then(parse_count);
+pub fn find(outline: &RequestOutline, body: &[u8]) -> Vec<ProviderTool> {
+    let lists = outline.tool_lists(body).flat_map(|list| json::iter_elements(from_utf8(list).unwrap_or_default()));
+    let mut tools: Vec<_> = lists.flat_map(|raw| read(outline.wire, raw)).take(TOOLS_MAX).collect();
+    if outline.wire == Wire::Responses {
+        let client_cap = outline.member(body, "max_tool_calls").and_then(parse_count);
         tools.iter_mut().for_each(|tool| tool.client_cap = client_cap);
     }
     for (name, kind) in [("web_search_options", Some(ToolKind::WebSearch)), ("mcp_servers", None)] {
-        if asked.member(body, name).is_some_and(|raw| !["null", "[]"].contains(&raw)) {
+        if outline.member(body, name).is_some_and(|raw| !["null", "[]"].contains(&raw)) {
             tools.push(ProviderTool { name: name.to_owned(), kind, ..ProviderTool::default() });
         }
     }

@@ -124,19 +124,19 @@ pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutl
     let mut cuts = ChunkBoundaries::default();
     let cut = |start, at| cuts.handle_comma(body, start, at);
     let members = json::members_with::<KnownTopField<N>>(text, cut).map_err(|cause| invalid_json_error(&cause))?;
-    let mut asked = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
+    let mut outline = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
     let mut has_prompt = false;
     for Member { field: KnownTopField(top, _), raw } in members {
         has_prompt |= top == TopField::Prompt(N::PROMPT);
-        asked.record_field::<N>(text, top, raw)?;
+        outline.record_field::<N>(text, top, raw)?;
     }
-    if N::HAS_MODEL && asked.models.is_empty() {
+    if N::HAS_MODEL && outline.models.is_empty() {
         return Err(Error::invalid("model", "You must provide a model parameter."));
     }
     if !has_prompt {
         return Err(Error::invalid(N::PROMPT, format!("Missing required parameter: '{}'.", N::PROMPT)));
     }
-    Ok(asked)
+    Ok(outline)
 }
 
 /// Parses the outline of a request to the endpoint type `kind`. `named` classifies fields according to that type's
@@ -155,16 +155,16 @@ pub(crate) fn read_kind(
     }
     let text = utf8(body)?;
     let Members(members) = serde_json::from_str(text).map_err(|cause| invalid_json_error(&cause))?;
-    let mut asked = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
+    let mut outline = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
     for (name, raw) in members {
         match named(&name).or_else(|| extra_model_field(&name)) {
             // Form fields are strings, so also accept a quoted `true`.
-            Some(TopField::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
-            Some(top) => asked.record_field::<EndpointFields>(text, top, raw)?,
+            Some(TopField::Stream) => outline.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
+            Some(top) => outline.record_field::<EndpointFields>(text, top, raw)?,
             None => {}
         }
     }
-    Ok(asked)
+    Ok(outline)
 }
 
 fn utf8(body: &[u8]) -> Result<&str, Error> {
@@ -240,8 +240,8 @@ impl RequestOutline {
     fn record_cap(&mut self, name: &'static str, raw: &str, value: Range<usize>) -> Result<(), Error> {
         // Anthropic accepts a limit of 0 to warm its cache without generating output (platform.claude.com, prompt
         // caching). Evaluations use the same limit on legacy completions to get the log probabilities of a prompt.
-        let least = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(EndpointKind::is_like_chat));
-        let cap = parse_integer(name, raw, least, OUTPUT_MAX)?;
+        let min = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(EndpointKind::is_like_chat));
+        let cap = parse_integer(name, raw, min, OUTPUT_MAX)?;
         self.head.output_max = self.head.output_max.max(cap);
         self.caps.push(OutputCapField { is_null: cap.is_none(), value });
         Ok(())
@@ -258,8 +258,8 @@ impl RequestOutline {
         if raw == "null" {
             return Ok(());
         }
-        let wrong = || type_error("generationConfig", "an object");
-        let members = json::members::<GenerationField>(raw).map_err(|_| wrong())?;
+        let not_an_object = || type_error("generationConfig", "an object");
+        let members = json::members::<GenerationField>(raw).map_err(|_| not_an_object())?;
         let mut has_cap = false;
         for Member { field, raw } in members {
             match field {
@@ -432,7 +432,7 @@ pub(super) fn parse_bool(param: &'static str, raw: &str) -> Result<bool, Error> 
     }
 }
 
-fn parse_integer(param: &'static str, raw: &str, least: u64, most: u64) -> Result<Option<u64>, Error> {
+fn parse_integer(param: &'static str, raw: &str, min: u64, max: u64) -> Result<Option<u64>, Error> {
     if raw == "null" {
         return Ok(None);
     }
@@ -441,10 +441,10 @@ fn parse_integer(param: &'static str, raw: &str, least: u64, most: u64) -> Resul
         return Err(type_error(param, "an integer"));
     }
     match raw.parse::<u64>() {
-        Ok(value) if (least..=most).contains(&value) => Ok(Some(value)),
-        Ok(value) if value < least => Err(Error::invalid(param, format!("'{param}' must be at least {least}."))),
-        Err(_) if raw.starts_with('-') => Err(Error::invalid(param, format!("'{param}' must be at least {least}."))),
-        _ => Err(Error::invalid(param, format!("'{param}' must be at most {most}."))),
+        Ok(value) if (min..=max).contains(&value) => Ok(Some(value)),
+        Ok(value) if value < min => Err(Error::invalid(param, format!("'{param}' must be at least {min}."))),
+        Err(_) if raw.starts_with('-') => Err(Error::invalid(param, format!("'{param}' must be at least {min}."))),
+        _ => Err(Error::invalid(param, format!("'{param}' must be at most {max}."))),
     }
 }
 

@@ -82,7 +82,7 @@ impl Field for StateField {
 /// Returns [`Error::Invalid`] if a field has the wrong type or requests a background response. The error names the
 /// field.
 pub fn parse_state_options(body: &[u8]) -> Result<StateOptions, Error> {
-    let mut wishes = StateOptions { store: true, previous: None };
+    let mut options = StateOptions { store: true, previous: None };
     let text = from_utf8(body).unwrap_or_default();
     for Member { field, raw } in json::members::<StateField>(text).unwrap_or_default() {
         match field {
@@ -94,14 +94,14 @@ pub fn parse_state_options(body: &[u8]) -> Result<StateOptions, Error> {
                 ));
             }
             StateField::Background => {}
-            StateField::Store => wishes.store = raw == "null" || request_outline::parse_bool("store", raw)?,
+            StateField::Store => options.store = raw == "null" || request_outline::parse_bool("store", raw)?,
             StateField::Previous => {
                 let read = serde_json::from_str(raw);
-                wishes.previous = read.map_err(|_| super::fields::type_error("previous_response_id", "a string"))?;
+                options.previous = read.map_err(|_| super::fields::type_error("previous_response_id", "a string"))?;
             }
         }
     }
-    Ok(wishes)
+    Ok(options)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl SegmentedBytes {
             known.entry(&source[at.end - TAIL_KEY_BYTES..at.end]).or_default().push_back(at);
         }
         // Copy the unshared bytes into one buffer so that `written` can be freed.
-        let mut own = Vec::new();
+        let mut unshared = Vec::new();
         let mut parts = Vec::new();
         let mut from = 0;
         for at in long_strings(written) {
@@ -72,21 +72,21 @@ impl SegmentedBytes {
             if !ours.ends_with(&whole[whole.len() - same..]) {
                 continue;
             }
-            own.extend_from_slice(&written[from..at.end - same]);
-            parts.push((own.len(), theirs.end - same..theirs.end));
+            unshared.extend_from_slice(&written[from..at.end - same]);
+            parts.push((unshared.len(), theirs.end - same..theirs.end));
             from = at.end;
         }
-        own.extend_from_slice(&written[from..]);
-        own.shrink_to_fit();
-        let own = Bytes::from(own);
+        unshared.extend_from_slice(&written[from..]);
+        unshared.shrink_to_fit();
+        let unshared = Bytes::from(unshared);
         let mut pieces = Self::default();
         let mut from = 0;
         for (until, shared) in parts {
-            pieces.push(own.slice(from..until));
+            pieces.push(unshared.slice(from..until));
             pieces.push(source.slice(shared));
             from = until;
         }
-        pieces.push(own.slice(from..));
+        pieces.push(unshared.slice(from..));
         pieces
     }
 

@@ -131,9 +131,10 @@ impl Shape {
     }
 }
 
-/// Whether a text certainly has at most `most` values. This is several times as fast as counting, but includes commas inside strings.
-pub fn is_within(text: &[u8], most: usize) -> bool {
-    text.len() < most || json_string::max_value_count(text) <= most
+/// Whether a text certainly has at most `max_values` values. This is several times as fast as counting, but includes
+/// commas inside strings.
+pub fn is_within(text: &[u8], max_values: usize) -> bool {
+    text.len() < max_values || json_string::max_value_count(text) <= max_values
 }
 
 /// Checks a request and returns [`Shape::parsed_bytes`], or 0 for a request with few values.

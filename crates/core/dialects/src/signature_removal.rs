@@ -11,17 +11,17 @@ use crate::json_writer::{Array, Object, array_text, object_text};
 /// Tool calls are kept. For Gemini, their signatures are replaced with Google's placeholder.
 pub fn strip_signatures(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.signed_arrays()?;
-    let mut has_seals = false;
+    let mut has_signatures = false;
     let Members(members) = serde_json::from_slice(body).ok()?;
     let written = members_text(&members, list, |array, turn| {
         if inner.is_empty() {
-            has_seals |= write_unsigned(array, turn, wire);
+            has_signatures |= write_unsigned(array, turn, wire);
             return;
         }
         let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(turn.raw) else { return array.raw(turn.raw) };
-        array.raw(&members_text(&members, inner, |array, part| has_seals |= write_unsigned(array, part, wire)));
+        array.raw(&members_text(&members, inner, |array, part| has_signatures |= write_unsigned(array, part, wire)));
     });
-    has_seals.then(|| written.into_bytes())
+    has_signatures.then(|| written.into_bytes())
 }
 
 /// Serializes an object, calling `write` to rewrite each element of the array field `list`.
@@ -44,41 +44,42 @@ fn members_text(
 
 /// Writes a part without its signature, or omits a signed reasoning block. Returns whether the part was signed.
 fn write_unsigned(array: &mut Array<'_>, part: &JsonNode<'_>, wire: Wire) -> bool {
-    let is_sealed = match wire {
+    let is_signed = match wire {
         Wire::Gemini => return write_unsigned_gemini(array, part),
         Wire::Responses => is_one_of(part, &["\"reasoning\""]),
         Wire::Anthropic | Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
             is_one_of(part, &["\"thinking\"", "\"redacted_thinking\""])
         }
     };
-    if !is_sealed {
+    if !is_signed {
         array.raw(part.raw);
     }
-    is_sealed
+    is_signed
 }
 
 fn is_one_of(part: &JsonNode<'_>, types: &[&str]) -> bool {
-    Fields::parse("", part.raw).is_ok_and(|mut fields| fields.take("type").is_some_and(|of| types.contains(&of)))
+    Fields::parse("", part.raw)
+        .is_ok_and(|mut fields| fields.take("type").is_some_and(|part_type| types.contains(&part_type)))
 }
 
 fn write_unsigned_gemini(array: &mut Array<'_>, part: &JsonNode<'_>) -> bool {
-    let is_seal = |name: &str| matches!(name, "thoughtSignature" | "thought_signature");
+    let is_signature = |name: &str| matches!(name, "thoughtSignature" | "thought_signature");
     let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(part.raw) else {
         array.raw(part.raw);
         return false;
     };
     let is_call = members.iter().any(|(name, _)| matches!(&**name, "functionCall" | "function_call"));
-    let has_seal = members.iter().any(|(name, _)| is_seal(name));
+    let has_signature = members.iter().any(|(name, _)| is_signature(name));
     array.object(|o| {
         for (name, raw) in &members {
-            match is_seal(name) {
+            match is_signature(name) {
                 false => _ = o.raw(name, raw),
                 true if is_call => _ = o.text(name, PLACEHOLDER_SIGNATURE),
                 true => {}
             }
         }
     });
-    has_seal
+    has_signature
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Handles the signatures ("seals") that providers attach to their models' reasoning.
+//! Handles the signatures that providers attach to their models' reasoning.
 //!
 //! A provider accepts only its own signatures. A signature that is sent to a client of another API format is therefore
 //! tagged with the provider's name.
@@ -25,24 +25,24 @@ pub(crate) fn encode_reasoning(reasoning: &str) -> String {
 }
 
 /// Decodes the reasoning that [`encode_reasoning`] stored in a tool call's signature.
-pub(crate) fn decode_reasoning(seal: &str) -> Option<String> {
+pub(crate) fn decode_reasoning(signature: &str) -> Option<String> {
     // Base64 encodes groups of three bytes, so only complete groups form a stable prefix.
     let start = STANDARD.encode(&REASONING_PREFIX[..REASONING_PREFIX.len() / 3 * 3]);
-    let bytes = STANDARD.decode(Some(seal).filter(|seal| seal.starts_with(&start))?).ok()?;
+    let bytes = STANDARD.decode(Some(signature).filter(|signature| signature.starts_with(&start))?).ok()?;
     String::from_utf8(bytes.strip_prefix(REASONING_PREFIX)?.to_vec()).ok()
 }
 
 /// Tags a signature with its provider's name for a client of another API family. The result is base64-encoded for
 /// Gemini clients, which treat signatures as bytes.
-pub(crate) fn tag_signature(vendor: &str, seal: &str, client: Family) -> String {
-    let named = format!("{vendor}{TAG_SEPARATOR}{seal}");
+pub(crate) fn tag_signature(vendor: &str, signature: &str, client: Family) -> String {
+    let named = format!("{vendor}{TAG_SEPARATOR}{signature}");
     if client.vendor().seals_are_bytes { STANDARD.encode(named) } else { named }
 }
 
 /// Decodes a tagged, base64-encoded signature that a Gemini client sent back.
-fn decode_tagged(seal: &str) -> Option<String> {
-    let is_named = Family::ALL.iter().any(|family| seal.starts_with(&family.vendor().seals[1][1..]));
-    String::from_utf8(STANDARD.decode(Some(seal).filter(|_| is_named)?).ok()?).ok()
+fn decode_tagged(signature: &str) -> Option<String> {
+    let is_named = Family::ALL.iter().any(|family| signature.starts_with(&family.vendor().seals[1][1..]));
+    String::from_utf8(STANDARD.decode(Some(signature).filter(|_| is_named)?).ok()?).ok()
 }
 
 /// Removes the signatures that the target provider would reject, and strips the tags from the others.
@@ -52,9 +52,9 @@ pub(crate) fn adapt(request: &mut Request, from: Family, to: Family) {
             *seal = named;
         }
         match seal.split_once(TAG_SEPARATOR) {
-            Some((vendor, own)) => {
+            Some((vendor, untagged)) => {
                 let is_own = vendor == to.vendor().name;
-                *seal = own.to_owned();
+                *seal = untagged.to_owned();
                 is_own
             }
             None => from == to || from == Family::Openai && !is_from_openai(seal),
@@ -78,8 +78,8 @@ pub(crate) fn adapt(request: &mut Request, from: Family, to: Family) {
 
 /// Returns whether a signature is from OpenAI. OpenAI's encrypted reasoning is a Fernet token, which has a fixed
 /// prefix.
-fn is_from_openai(seal: &str) -> bool {
-    seal.starts_with("gAAAA")
+fn is_from_openai(signature: &str) -> bool {
+    signature.starts_with("gAAAA")
 }
 
 /// Returns whether a passthrough request may contain reasoning from other providers.
@@ -87,28 +87,28 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     if wire.signed_arrays().is_none() {
         return false;
     }
-    let is_there = |mark: &str| find_string_prefix(body, mark).is_some();
-    foreign_prefixes(wire.family()).any(is_there)
-        || wire.family().vendor().seals_are_bytes && is_there(&reasoning_json_prefix())
+    let contains = |mark: &str| find_string_prefix(body, mark).is_some();
+    foreign_prefixes(wire.family()).any(contains)
+        || wire.family().vendor().seals_are_bytes && contains(&reasoning_json_prefix())
 }
 
 /// Returns a passthrough request without reasoning from other providers, or `None` if it has no such reasoning.
 pub(crate) fn strip_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.signed_arrays()?;
-    let own = wire.family();
-    if let Some(repaired) = own.vendor().seals_are_bytes.then(|| strip_embedded_reasoning(body)).flatten() {
+    let family = wire.family();
+    if let Some(repaired) = family.vendor().seals_are_bytes.then(|| strip_embedded_reasoning(body)).flatten() {
         return Some(strip_foreign(wire, &repaired).unwrap_or(repaired));
     }
-    if !foreign_prefixes(own).any(|mark| find_string_prefix(body, mark).is_some()) {
+    if !foreign_prefixes(family).any(|mark| find_string_prefix(body, mark).is_some()) {
         return None;
     }
     let Members(members) = Members::from_body(body)?;
     let written = object_text(|o| {
         for (name, raw) in &members {
             match elements(list, raw) {
-                Ok(turns) if name == list => {
-                    o.array(list, |array| turns.iter().for_each(|turn| write_without_foreign(array, turn, inner, own)))
-                }
+                Ok(turns) if name == list => o.array(list, |array| {
+                    turns.iter().for_each(|turn| write_without_foreign(array, turn, inner, family))
+                }),
                 _ => o.raw(name, raw),
             };
         }
@@ -143,15 +143,15 @@ fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the JSON prefixes of other providers' tagged signatures.
-fn foreign_prefixes(own: Family) -> impl Iterator<Item = &'static str> {
-    let forms = if own.vendor().seals_are_bytes { 2 } else { 1 };
-    let others = Family::ALL.into_iter().filter(move |family| *family != own);
+fn foreign_prefixes(own_family: Family) -> impl Iterator<Item = &'static str> {
+    let forms = if own_family.vendor().seals_are_bytes { 2 } else { 1 };
+    let others = Family::ALL.into_iter().filter(move |family| *family != own_family);
     others.flat_map(move |family| family.vendor().seals.into_iter().take(forms))
 }
 
-fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str, own: Family) {
+fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str, family: Family) {
     if inner.is_empty() {
-        if !is_foreign(turn, own) {
+        if !is_foreign(turn, family) {
             array.raw(turn.raw);
         }
         return;
@@ -161,7 +161,7 @@ fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str
         for (name, raw) in &members {
             match elements(inner, raw) {
                 Ok(parts) if name == inner => {
-                    let kept = parts.iter().filter(|part| !is_foreign(part, own));
+                    let kept = parts.iter().filter(|part| !is_foreign(part, family));
                     o.raw(inner, &array_text(|array| kept.for_each(|part| array.raw(part.raw))))
                 }
                 _ => o.raw(name, raw),
@@ -170,13 +170,13 @@ fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str
     });
 }
 
-fn is_foreign(part: &JsonNode<'_>, own: Family) -> bool {
+fn is_foreign(part: &JsonNode<'_>, family: Family) -> bool {
     let Ok(mut fields) = Fields::parse("", part.raw) else { return false };
     let names = ["signature", "data", "thoughtSignature", "thought_signature", "encrypted_content"];
     names
         .into_iter()
         .filter_map(|name| fields.take(name))
-        .any(|seal| foreign_prefixes(own).any(|mark| seal.starts_with(mark)))
+        .any(|signature| foreign_prefixes(family).any(|mark| signature.starts_with(mark)))
 }
 
 #[cfg(test)]

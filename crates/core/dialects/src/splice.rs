@@ -17,42 +17,42 @@ use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
 /// Applies `changes` to the request body. Returns the new body and whether the reasoning setting was changed.
-pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> (SegmentedBytes, bool) {
+pub(crate) fn splice(outline: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> (SegmentedBytes, bool) {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut first = String::new();
-    if asked.head.model != changes.model || asked.models.len() > 1 {
+    if outline.head.model != changes.model || outline.models.len() > 1 {
         let name = quoted(changes.model);
-        edits.extend(asked.models.iter().map(|at| (at.clone(), name.clone())));
+        edits.extend(outline.models.iter().map(|at| (at.clone(), name.clone())));
     }
-    if asked.kind.is_some() && asked.models.is_empty() {
+    if outline.kind.is_some() && outline.models.is_empty() {
         first = format!(r#""model":{},"#, quoted(changes.model));
     }
-    splice_caps(asked, changes, &mut edits, &mut first);
-    if asked.wire == Wire::Chat {
-        rename_caps(asked, body, changes, &mut edits);
+    splice_caps(outline, changes, &mut edits, &mut first);
+    if outline.wire == Wire::Chat {
+        rename_caps(outline, body, changes, &mut edits);
     }
-    let thinking = thinking_edit(asked, body, changes);
+    let thinking = thinking_edit(outline, body, changes);
     edits.extend(thinking.clone());
-    if asked.wire == Wire::Chat && !changes.profile.vendor.developer {
-        edits.extend(asked.developer_role_ranges(body).into_iter().map(|at| (at, "\"system\"".to_owned())));
+    if outline.wire == Wire::Chat && !changes.profile.vendor.developer {
+        edits.extend(outline.developer_role_ranges(body).into_iter().map(|at| (at, "\"system\"".to_owned())));
     }
-    if asked.wire == Wire::Chat && asked.head.stream {
-        if asked.stream_options.is_empty() {
+    if outline.wire == Wire::Chat && outline.head.stream {
+        if outline.stream_options.is_empty() {
             first.push_str(r#""stream_options":{"include_usage":true},"#);
         }
-        for at in &asked.stream_options {
+        for at in &outline.stream_options {
             edits.extend(include_usage_edits(body, at));
         }
     }
     if !first.is_empty() {
-        edits.push((asked.open..asked.open, first));
+        edits.push((outline.open..outline.open, first));
     }
     (apply(body, edits), thinking.is_some())
 }
 
 /// Renames `max_tokens` to the field name that the model requires.
 fn rename_caps(
-    asked: &RequestOutline,
+    outline: &RequestOutline,
     body: &Bytes,
     changes: RequestChanges<'_>,
     edits: &mut Vec<(Range<usize>, String)>,
@@ -61,7 +61,7 @@ fn rename_caps(
     if changes.output_field == "max_tokens" || !changes.profile.requires_newer_cap_field() {
         return;
     }
-    for cap in &asked.caps {
+    for cap in &outline.caps {
         let name = body[..cap.value.start].trim_ascii_end().strip_suffix(b":").map(<[u8]>::trim_ascii_end);
         if let Some(name) = name.filter(|name| name.ends_with(LEGACY_FIELD)) {
             edits.push((name.len() - LEGACY_FIELD.len()..name.len(), quoted(changes.output_field)));
@@ -70,9 +70,13 @@ fn rename_caps(
 }
 
 /// Returns an edit that replaces the client's reasoning setting if the model does not support it.
-fn thinking_edit(asked: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> Option<(Range<usize>, String)> {
-    let member = |name: &str| from_utf8(&body[asked.field_range(name)?]).ok();
-    let raw = match asked.wire {
+fn thinking_edit(
+    outline: &RequestOutline,
+    body: &Bytes,
+    changes: RequestChanges<'_>,
+) -> Option<(Range<usize>, String)> {
+    let member = |name: &str| from_utf8(&body[outline.field_range(name)?]).ok();
+    let raw = match outline.wire {
         Wire::Chat => member("reasoning_effort")?,
         Wire::Responses => Fields::parse("", member("reasoning")?).ok()?.take("effort")?,
         Wire::Anthropic if changes.profile.is_claude() => {
@@ -82,42 +86,42 @@ fn thinking_edit(asked: &RequestOutline, body: &Bytes, changes: RequestChanges<'
         _ => return None,
     };
     let word = raw.trim_matches('"');
-    let how = if word == "none" { Thinking::Off } else { Thinking::Effort(Effort::parse(word)?) };
-    let taken = changes.profile.model.effort(how).filter(|taken| *taken != word)?;
-    Some((range_in(body, raw), quoted(taken)))
+    let thinking = if word == "none" { Thinking::Off } else { Thinking::Effort(Effort::parse(word)?) };
+    let supported = changes.profile.model.effort(thinking).filter(|supported| *supported != word)?;
+    Some((range_in(body, raw), quoted(supported)))
 }
 
 /// Adds the edits that set the output token limit. A duplicate field that is `null` also gets the limit, because a
 /// parser that uses that duplicate would otherwise see no limit.
 fn splice_caps(
-    asked: &RequestOutline,
+    outline: &RequestOutline,
     changes: RequestChanges<'_>,
     edits: &mut Vec<(Range<usize>, String)>,
     first: &mut String,
 ) {
-    if asked.wire.is_embedding() {
+    if outline.wire.is_embedding() {
         return;
     }
-    let (home, field) = asked.wire.output_cap().unwrap_or(("", changes.output_field));
+    let (parent, field) = outline.wire.output_cap().unwrap_or(("", changes.output_field));
     let Some(cap) = changes.output_max else { return };
-    let is_capped = asked.head.output_max.is_some();
+    let is_capped = outline.head.output_max.is_some();
     // Replace the client's limit if a strict allowance lowered it, or if it is below the model's minimum.
-    let least = changes.profile.vendor.output_min;
-    let is_lowered = asked.head.output_max.is_some_and(|asked| asked > cap || asked > 0 && asked < least);
-    if !is_capped || is_lowered || asked.caps.len() > 1 {
-        let nulls = asked.caps.iter().filter(|cap| cap.is_null || is_lowered);
+    let min = changes.profile.vendor.output_min;
+    let is_lowered = outline.head.output_max.is_some_and(|outline| outline > cap || outline > 0 && outline < min);
+    if !is_capped || is_lowered || outline.caps.len() > 1 {
+        let nulls = outline.caps.iter().filter(|cap| cap.is_null || is_lowered);
         edits.extend(nulls.map(|at| (at.value.clone(), cap.to_string())));
     }
-    if !is_capped && asked.caps.is_empty() && asked.homes.is_empty() {
-        first.push_str(&match home {
+    if !is_capped && outline.caps.is_empty() && outline.homes.is_empty() {
+        first.push_str(&match parent {
             "" => format!("{}:{cap},", quoted(field)),
-            home => format!(r#""{home}":{{"{field}":{cap}}},"#),
+            parent => format!(r#""{parent}":{{"{field}":{cap}}},"#),
         });
         return;
     }
-    for home in &asked.homes {
-        let comma = if home.is_empty { "" } else { "," };
-        edits.push((home.open..home.open, format!(r#""{field}":{cap}{comma}"#)));
+    for parent in &outline.homes {
+        let comma = if parent.is_empty { "" } else { "," };
+        edits.push((parent.open..parent.open, format!(r#""{field}":{cap}{comma}"#)));
     }
 }
 

@@ -1,7 +1,7 @@
 //! An incremental scanner for server-sent events.
 //!
-//! The scanner splits a stream at event boundaries, passes each event's data to a [`EventInspector`], and removes the parts that
-//! the judge drops. Forwarded bytes are not copied unless an event spans several chunks.
+//! The scanner splits a stream at event boundaries, passes each event's data to an [`EventInspector`], and removes the
+//! parts that it drops. Forwarded bytes are not copied unless an event spans several chunks.
 //!
 //! Lines end with LF or CRLF. Source: WHATWG HTML, 9.2.6 (2026-11). No known upstream ends lines with a lone CR, so a
 //! lone CR is treated as data.
@@ -40,7 +40,7 @@ pub trait EventInspector {
 pub struct Scanner {
     /// The buffered bytes of the incomplete event.
     carry: BytesMut,
-    /// The offset in `carry` of the first incomplete line.
+    /// The offset in `pending` of the first incomplete line.
     line: usize,
     event_bytes_max: usize,
 }
@@ -55,17 +55,17 @@ impl Scanner {
     ///
     /// # Errors
     /// Returns an error if an event exceeds the size limit.
-    pub fn push(&mut self, chunk: Bytes, judge: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
+    pub fn push(&mut self, chunk: Bytes, inspector: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
         if !self.carry.is_empty() {
             self.carry.extend_from_slice(&chunk);
-            let scan = scan(&self.carry, self.line, judge)?;
+            let scan = scan(&self.carry, self.line, inspector)?;
             let whole = self.carry.split_to(scan.end).freeze();
             self.line = scan.line - scan.end;
             self.check_size()?;
             return Ok(remove_ranges(whole, &scan.cuts));
         }
-        let scan = scan(&chunk, 0, judge)?;
-        if scan.end < chunk.len() && !judge.is_done() {
+        let scan = scan(&chunk, 0, inspector)?;
+        if scan.end < chunk.len() && !inspector.is_done() {
             self.carry.extend_from_slice(&chunk[scan.end..]);
             self.line = scan.line - scan.end;
             self.check_size()?;
@@ -74,14 +74,15 @@ impl Scanner {
     }
 
     /// Handles the end of the stream and returns the last event if it lacks its terminating blank line.
-    pub fn finish(&mut self, judge: &mut impl EventInspector) -> Bytes {
+    pub fn finish(&mut self, inspector: &mut impl EventInspector) -> Bytes {
         let rest = self.carry.split().freeze();
         self.line = 0;
-        if rest.is_empty() || judge.is_done() {
+        if rest.is_empty() || inspector.is_done() {
             return Bytes::new();
         }
         let mut cuts = Vec::new();
-        end_event(&rest, 0..rest.len(), judge, &mut cuts).map_or_else(|_| Bytes::new(), |()| remove_ranges(rest, &cuts))
+        end_event(&rest, 0..rest.len(), inspector, &mut cuts)
+            .map_or_else(|_| Bytes::new(), |()| remove_ranges(rest, &cuts))
     }
 
     fn check_size(&self) -> Result<(), EventTooLarge> {
@@ -98,16 +99,16 @@ struct Scan {
     cuts: Vec<Range<usize>>,
 }
 
-fn scan(bytes: &[u8], from: usize, judge: &mut impl EventInspector) -> Result<Scan, EventTooLarge> {
+fn scan(bytes: &[u8], from: usize, inspector: &mut impl EventInspector) -> Result<Scan, EventTooLarge> {
     let mut scan = Scan { end: 0, line: from, cuts: Vec::new() };
     while let Some(length) = memchr::memchr(b'\n', &bytes[scan.line..]) {
         let line = &bytes[scan.line..scan.line + length];
         let is_blank = line.is_empty() || line == b"\r";
         scan.line += length + 1;
         if is_blank {
-            end_event(bytes, scan.end..scan.line, judge, &mut scan.cuts)?;
+            end_event(bytes, scan.end..scan.line, inspector, &mut scan.cuts)?;
             scan.end = scan.line;
-            if judge.is_done() {
+            if inspector.is_done() {
                 break;
             }
         }
@@ -118,14 +119,14 @@ fn scan(bytes: &[u8], from: usize, judge: &mut impl EventInspector) -> Result<Sc
 fn end_event(
     bytes: &[u8],
     event: Range<usize>,
-    judge: &mut impl EventInspector,
+    inspector: &mut impl EventInspector,
     cuts: &mut Vec<Range<usize>>,
 ) -> Result<(), EventTooLarge> {
     let Some((data, at)) = event_data(&bytes[event.clone()]) else { return Ok(()) };
     if !crate::shape::is_acceptable_response(&data) {
         return Err(EventTooLarge);
     }
-    match judge.inspect(&data) {
+    match inspector.inspect(&data) {
         EventAction::All => {}
         EventAction::Nothing => cuts.push(event),
         EventAction::Without(part) => {

@@ -59,26 +59,26 @@ pub trait TextVisitor {
     }
 }
 
-/// Passes every text in `body` to `looker`. Returns the edited body, or `None` if nothing was replaced.
-pub fn visit(body: &str, looker: &mut dyn TextVisitor) -> Option<String> {
-    visit_json(body, &TextContext::default(), &[], looker, 0)
+/// Passes every text in `body` to `visitor`. Returns the edited body, or `None` if nothing was replaced.
+pub fn visit(body: &str, visitor: &mut dyn TextVisitor) -> Option<String> {
+    visit_json(body, &TextContext::default(), &[], visitor, 0)
 }
 
-/// Works like [`visit`] for a stream event. `pieces` lists the chunks of streamed text in the event.
-pub fn visit_event(event: &str, pieces: &[(Range<usize>, TextId)], looker: &mut dyn TextVisitor) -> Option<String> {
-    visit_json(event, &TextContext::default(), pieces, looker, 0)
+/// Works like [`visit`] for a stream event. `chunks` lists the chunks of streamed text in the event.
+pub fn visit_event(event: &str, chunks: &[(Range<usize>, TextId)], visitor: &mut dyn TextVisitor) -> Option<String> {
+    visit_json(event, &TextContext::default(), chunks, visitor, 0)
 }
 
 fn visit_json(
     body: &str,
     outer: &TextContext<'_>,
-    pieces: &[(Range<usize>, TextId)],
-    looker: &mut dyn TextVisitor,
+    chunks: &[(Range<usize>, TextId)],
+    visitor: &mut dyn TextVisitor,
     depth: usize,
 ) -> Option<String> {
     let outline = Outline::build(body, depth > 0);
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
-    let lanes: BTreeMap<_, _> = pieces.iter().rev().map(|(at, lane)| ((at.start, at.end), lane)).collect();
+    let lanes: BTreeMap<_, _> = chunks.iter().rev().map(|(at, text_id)| ((at.start, at.end), text_id)).collect();
     for token in &outline.tokens {
         let frame = &outline.frames[token.frame];
         let raw = &body[token.at.clone()];
@@ -86,20 +86,22 @@ fn visit_json(
             Value::Name if is_plain_name(raw) && !frame.is_data => {}
             Value::Name => {
                 let place = TextContext { member: Cow::Borrowed(""), ..text_context(body, &outline, token, outer) };
-                edits.extend(looker.visit_text(&place, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
+                edits.extend(visitor.visit_text(&place, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
             }
             Value::Number => {
                 if frame.is_data || is_data(name(body, token)) {
                     let place = text_context(body, &outline, token, outer);
-                    edits.extend(looker.visit_text(&place, raw).map(|text| (token.at.clone(), quoted(&text))));
+                    edits.extend(visitor.visit_text(&place, raw).map(|text| (token.at.clone(), quoted(&text))));
                 }
             }
-            Value::Text if let Some(&lane) = lanes.get(&(token.at.start, token.at.end)) => {
-                edits.extend(looker.visit_chunk(*lane, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
+            Value::Text if let Some(&text_id) = lanes.get(&(token.at.start, token.at.end)) => {
+                edits.extend(
+                    visitor.visit_chunk(*text_id, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))),
+                );
             }
             Value::Text => {
                 edits.extend(
-                    visit_token(body, &outline, token, outer, looker, depth).map(|text| (token.at.clone(), text)),
+                    visit_token(body, &outline, token, outer, visitor, depth).map(|text| (token.at.clone(), text)),
                 );
             }
         }
@@ -112,7 +114,7 @@ fn visit_token(
     outline: &Outline,
     token: &Token,
     outer: &TextContext<'_>,
-    looker: &mut dyn TextVisitor,
+    visitor: &mut dyn TextVisitor,
     depth: usize,
 ) -> Option<String> {
     let raw = &body[token.at.clone()];
@@ -120,30 +122,30 @@ fn visit_token(
     match classify(body, &outline.frames[token.frame], member, raw) {
         StringKind::Mark => None,
         StringKind::Unreadable => {
-            looker.visit_unreadable();
+            visitor.visit_unreadable();
             None
         }
         StringKind::Encoded(range) => {
             let (Some(text), encoded) = (decode_base64(&raw[range.clone()]), &raw[range.clone()]) else {
-                looker.visit_unreadable();
+                visitor.visit_unreadable();
                 return None;
             };
             let place = text_context(body, outline, token, outer);
-            let changed = looker.visit_text(&place, &text)?;
+            let changed = visitor.visit_text(&place, &text)?;
             let encoded =
                 if encoded.contains(['-', '_']) { URL_SAFE.encode(changed) } else { STANDARD.encode(changed) };
             Some([&raw[..range.start], &encoded, &raw[range.end..]].concat())
         }
         StringKind::Text { is_elsewhere } => {
             if is_elsewhere {
-                looker.visit_unreadable();
+                visitor.visit_unreadable();
             }
             let place = text_context(body, outline, token, outer);
             let text = unescape(raw);
             if depth < DEPTH_MAX && is_json(&text) {
-                return visit_json(&text, &place, &[], looker, depth + 1).map(|text| quoted(&text));
+                return visit_json(&text, &place, &[], visitor, depth + 1).map(|text| quoted(&text));
             }
-            looker.visit_text(&place, &text).map(|text| quoted(&text))
+            visitor.visit_text(&place, &text).map(|text| quoted(&text))
         }
     }
 }
@@ -244,8 +246,8 @@ fn classify(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
             None => {}
         }
     }
-    let is_picture = matches!(member, "url" | "image_url") && frame.is_picture;
-    StringKind::Text { is_elsewhere: is_picture || member == "image_url" }
+    let is_media = matches!(member, "url" | "image_url") && frame.is_picture;
+    StringKind::Text { is_elsewhere: is_media || member == "image_url" }
 }
 
 fn is_text(media_type: &str) -> bool {

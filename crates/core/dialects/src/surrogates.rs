@@ -43,16 +43,21 @@ fn is_low(half: &str) -> bool {
     matches!(half.as_bytes(), [b'c'..=b'f' | b'C'..=b'F', ..])
 }
 
-/// Returns the offset of the first surrogate escape whose value matches `is` and whose position matches `is_there`.
-fn find_surrogate(text: &str, is: fn(&str) -> bool, is_there: impl Fn(&str, usize) -> bool) -> Option<usize> {
+/// Returns the offset of the first surrogate escape whose value matches `matches_value` and whose position matches
+/// `matches_position`.
+fn find_surrogate(
+    text: &str,
+    matches_value: fn(&str) -> bool,
+    matches_position: impl Fn(&str, usize) -> bool,
+) -> Option<usize> {
     let mut escapes = text.match_indices("\\u").filter(|(at, _)| {
         // An escaped backslash does not start an escape sequence.
         text[..*at].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
     });
     escapes.find_map(|(at, _)| {
         let escape = text.get(at..at + ESCAPE_LEN)?;
-        let is_half = matches!(escape.as_bytes()[2], b'd' | b'D') && is(&escape[3..]);
-        (is_half && is_there(text, at)).then_some(at)
+        let is_half = matches!(escape.as_bytes()[2], b'd' | b'D') && matches_value(&escape[3..]);
+        (is_half && matches_position(text, at)).then_some(at)
     })
 }
 

@@ -70,13 +70,13 @@ impl Tokenizer {
         }
     }
 
-    /// Resolves `Auto` to the tokenizer for `model`. `is_openais` indicates that every upstream of the model uses
+    /// Resolves `Auto` to the tokenizer for `model`. `is_openai` indicates that every upstream of the model uses
     /// OpenAI's API format.
-    pub fn resolve(self, model: &str, is_openais: bool) -> Self {
+    pub fn resolve(self, model: &str, is_openai: bool) -> Self {
         let older = ["gpt-4-", "gpt-3.5", "text-embedding-"];
         let is_older = model == "gpt-4" || older.iter().any(|start| model.starts_with(start));
         match self {
-            Self::Auto if !is_openais => Self::Estimate,
+            Self::Auto if !is_openai => Self::Estimate,
             Self::Auto if is_older => Self::Cl100kBase,
             Self::Auto => Self::O200kBase,
             chosen => chosen,
@@ -87,26 +87,26 @@ impl Tokenizer {
 impl Tokenizer {
     /// Counts the tokens of one text.
     pub fn count(self, text: &str) -> u64 {
-        let mut room = usize::MAX;
-        self.count_within(RawString::Plain(text), &mut room).unwrap_or_default()
+        let mut remaining_bytes = usize::MAX;
+        self.count_within(RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
     }
 
-    /// Counts the tokens of a text that is cached or fits within `room` bytes, and returns `None` otherwise. The length
-    /// of an uncached text is subtracted from `room`.
-    fn count_within(self, written: RawString<'_>, room: &mut usize) -> Option<u64> {
+    /// Counts the tokens of a text that is cached or fits within `remaining_bytes` bytes, and returns `None` otherwise.
+    /// The length of an uncached text is subtracted from `remaining_bytes`.
+    fn count_within(self, written: RawString<'_>, remaining_bytes: &mut usize) -> Option<u64> {
         let read = || match written {
             RawString::Plain(text) => Cow::Borrowed(text),
             RawString::Escaped(text) => json::unescape(text),
         };
         let (salt, vocabulary) = match self {
             Self::Bytes => return Some(read().len() as u64),
-            Self::Estimate => return Self::O200kBase.count_within(written, room).map(upper_estimate),
+            Self::Estimate => return Self::O200kBase.count_within(written, remaining_bytes).map(upper_estimate),
             Self::Auto | Self::O200kBase => (0, Vocabulary::O200kBase),
             Self::Cl100kBase => (1, Vocabulary::Cl100kBase),
         };
         let mut count = || {
             let text = read();
-            *room = room.checked_sub(text.len())?;
+            *remaining_bytes = remaining_bytes.checked_sub(text.len())?;
             Some(slices(&text).map(|slice| vocabulary.count(slice) as u64).sum())
         };
         // Long texts are cached by their raw form, so a repeated text does not even have to be decoded.
@@ -237,8 +237,8 @@ impl Meter {
     }
 
     fn count(&mut self, text: RawString<'_>) -> u64 {
-        let Some(room) = &mut self.room else { return 0 };
-        let counted = self.tokenizer.count_within(text, room);
+        let Some(remaining_bytes) = &mut self.room else { return 0 };
+        let counted = self.tokenizer.count_within(text, remaining_bytes);
         if counted.is_none() {
             self.room = None;
         }

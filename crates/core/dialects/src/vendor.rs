@@ -215,10 +215,11 @@ impl Vendor {
     /// Returns the format in which this provider accepts a request received as `wire`, or `None` if it has no
     /// equivalent endpoint.
     pub fn upstream_wire(&self, wire: Wire) -> Option<Wire> {
-        let (answers, embeddings) = self.wires;
+        let (generation, embeddings) = self.wires;
         match wire.is_embedding() {
-            false => Some(answers),
-            true => embeddings.map(|own| if own.family() == wire.family() { wire } else { own }),
+            false => Some(generation),
+            true => embeddings
+                .map(|embeddings_wire| if embeddings_wire.family() == wire.family() { wire } else { embeddings_wire }),
         }
     }
 }

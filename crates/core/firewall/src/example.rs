@@ -19,17 +19,17 @@ pub fn mask_match(text: &str, at: Range<usize>, member: &str) -> String {
     let line = |letter: &char| *letter != '\n';
     let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN_CHARS_MAX[0]).take_while(line).collect();
     let before: String = before.into_iter().rev().collect();
-    let behind: String = text[at.end..].chars().take(SHOWN_CHARS_MAX[2]).take_while(line).collect();
+    let after: String = text[at.end..].chars().take(SHOWN_CHARS_MAX[2]).take_while(line).collect();
     let value: String = text[at.clone()].chars().take(SHOWN_CHARS_MAX[1]).collect();
     let cut = if value.len() < at.len() { "…" } else { "" };
     // The domain is the most informative part of an email address.
     let value = match value.rsplit_once('@') {
-        Some((who, host)) => format!("{}@{}", mask_chars(who), mask_unknown_words(host)),
+        Some((local_part, host)) => format!("{}@{}", mask_chars(local_part), mask_unknown_words(host)),
         None => mask_chars(&value),
     };
     let is_alone = at.len() == text.len() && !["", "content", "text", "input"].contains(&member);
     let before = if is_alone { member.chars().take(SHOWN_CHARS_MAX[0]).chain(": ".chars()).collect() } else { before };
-    format!("{}[{value}{cut}]{}", mask_unknown_words(&before).trim_start(), mask_unknown_words(&behind).trim_end())
+    format!("{}[{value}{cut}]{}", mask_unknown_words(&before).trim_start(), mask_unknown_words(&after).trim_end())
 }
 
 fn mask_chars(text: &str) -> String {

@@ -78,12 +78,12 @@ impl RawSegments {
 
 impl JsonFilter {
     /// Creates a filter for a new JSON document.
-    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: TextDestination) -> Self {
-        let text = ResponseFilter::new(scanner.clone(), modes.clone(), goes);
+    pub fn new(scanner: Arc<Scanner>, modes: Modes, destination: TextDestination) -> Self {
+        let text = ResponseFilter::new(scanner.clone(), modes.clone(), destination);
         Self {
             scanner,
             modes,
-            goes,
+            goes: destination,
             text,
             state: State::Between,
             written: RawSegments::default(),

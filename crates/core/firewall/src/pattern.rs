@@ -102,7 +102,7 @@ impl CharClasses {
             })
         });
         let bits = &*BITS;
-        Self(text.iter().fold(0, |signs, &byte| signs | bits[usize::from(byte)]))
+        Self(text.iter().fold(0, |classes, &byte| classes | bits[usize::from(byte)]))
     }
 
     pub(crate) fn contains(self, needs: Self) -> bool {
@@ -126,24 +126,24 @@ pub(crate) enum MatchStatus {
 }
 
 impl Pattern {
-    /// Compiles the regular expression of a built-in rule. If `is_spelled` is set, the pattern also matches Unicode
-    /// variants of digits, spaces and dashes.
-    pub(crate) fn built_in(pattern: &str, longest: usize, is_spelled: bool) -> Result<Self, String> {
+    /// Compiles the regular expression of a built-in rule. If `with_unicode_variants` is set, the pattern also matches
+    /// Unicode variants of digits, spaces and dashes.
+    pub(crate) fn built_in(pattern: &str, max_match_len: usize, with_unicode_variants: bool) -> Result<Self, String> {
         let hir = parse(pattern)?;
-        match is_spelled {
+        match with_unicode_variants {
             true => Self::from_hir(
                 &unicode_variants::expand_pattern(&hir),
-                longest * unicode_variants::VARIANT_BYTES_MAX,
+                max_match_len * unicode_variants::VARIANT_BYTES_MAX,
                 [true; 2],
             ),
-            false => Self::from_hir(&hir, longest, [true; 2]),
+            false => Self::from_hir(&hir, max_match_len, [true; 2]),
         }
     }
 
     /// Compiles a regular expression that an operator has written.
-    pub(crate) fn from_regex(pattern: &str, longest: usize) -> Result<Self, String> {
+    pub(crate) fn from_regex(pattern: &str, max_match_len: usize) -> Result<Self, String> {
         let hir = parse(pattern)?;
-        if hir.properties().minimum_len().is_none_or(|least| least == 0) {
+        if hir.properties().minimum_len().is_none_or(|min_len| min_len == 0) {
             return Err("the pattern matches the empty string; it must require at least one character".to_owned());
         }
         let (hir, bounds) = strip_word_boundaries(hir);
@@ -152,11 +152,11 @@ impl Pattern {
                 streamed text is scanned in chunks"
                 .to_owned());
         }
-        let longest = hir.properties().maximum_len().map_or(longest, |most| most.min(longest));
-        Self::from_hir(&hir, longest, bounds)
+        let max_match_len = hir.properties().maximum_len().map_or(max_match_len, |max_len| max_len.min(max_match_len));
+        Self::from_hir(&hir, max_match_len, bounds)
     }
 
-    fn from_hir(hir: &Hir, longest: usize, bounds: [bool; 2]) -> Result<Self, String> {
+    fn from_hir(hir: &Hir, max_match_len: usize, bounds: [bool; 2]) -> Result<Self, String> {
         let too_large = || "the pattern is too large; use smaller repetition counts".to_owned();
         let compiler = regex_automata::nfa::thompson::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX));
         let nfa = regex_automata::nfa::thompson::Compiler::new().configure(compiler).build_from_hir(hir);
@@ -169,9 +169,14 @@ impl Pattern {
         let automaton = dense::Builder::new().configure(config).build_from_nfa(&nfa).map_err(|_| too_large())?;
         let start = automaton.start_state(&start::Config::new().anchored(Anchored::Yes));
         let start = start.map_err(|error| error.to_string())?;
-        let is_needed = |&(_, is_it): &(u32, fn(u8) -> bool)| !matches_without(&automaton, start, is_it);
+        let is_needed = |&(_, predicate): &(u32, fn(u8) -> bool)| !matches_without(&automaton, start, predicate);
         let needs = CharClasses((0..).zip(CLASS_PREDICATES).filter(is_needed).map(|(bit, _)| 1 << bit).sum());
-        Ok(Self { kind: Kind::Expression { automaton: Box::new(automaton), start }, longest, bounds, needs })
+        Ok(Self {
+            kind: Kind::Expression { automaton: Box::new(automaton), start },
+            longest: max_match_len,
+            bounds,
+            needs,
+        })
     }
 
     /// Compiles a case-insensitive list of words.
@@ -183,10 +188,10 @@ impl Pattern {
             .collect();
         all.sort();
         all.dedup();
-        let longest = all.iter().map(String::len).max().unwrap_or(0);
+        let max_match_len = all.iter().map(String::len).max().unwrap_or(0);
         let tree = WordTree::builder().ascii_case_insensitive(true).prefilter(false).build(&all);
         let tree = tree.map_err(|_| "the word list is too long".to_owned())?;
-        Ok(Self { kind: Kind::Words(Box::new(tree)), longest, bounds: [true; 2], needs: CharClasses(0) })
+        Ok(Self { kind: Kind::Words(Box::new(tree)), longest: max_match_len, bounds: [true; 2], needs: CharClasses(0) })
     }
 
     /// Computes the possible starts of a match.
@@ -223,11 +228,11 @@ impl Pattern {
     }
 }
 
-/// Returns whether the automaton can match a text in which no byte satisfies `is_it`.
-fn matches_without(automaton: &dense::DFA<Vec<u32>>, start: StateID, is_it: fn(u8) -> bool) -> bool {
+/// Returns whether the automaton can match a text in which no byte satisfies `predicate`.
+fn matches_without(automaton: &dense::DFA<Vec<u32>>, start: StateID, predicate: fn(u8) -> bool) -> bool {
     let classes = automaton.byte_classes();
     // One byte from each of the automaton's equivalence classes is enough.
-    let mut bytes: Vec<u8> = (0..=u8::MAX).filter(|&byte| !is_it(byte)).collect();
+    let mut bytes: Vec<u8> = (0..=u8::MAX).filter(|&byte| !predicate(byte)).collect();
     bytes.sort_by_key(|&byte| classes.get(byte));
     bytes.dedup_by_key(|byte| classes.get(*byte));
     let mut seen = HashSet::from([start]);

@@ -59,8 +59,8 @@ impl Placeholders {
     }
 
     /// Sets whether the request comes from a coding agent.
-    pub fn with_coding_agent(self, is_of_agent: bool) -> Self {
-        Self { is_of_agent, ..self }
+    pub fn with_coding_agent(self, is_coding_agent: bool) -> Self {
+        Self { is_of_agent: is_coding_agent, ..self }
     }
 
     /// Returns whether no values have been replaced.
@@ -74,9 +74,9 @@ impl Placeholders {
         if !self.of_values.contains_key(&name) {
             let short = self.compute(rule, text, DIGITS);
             let is_taken = self.values.get(&short).is_some_and(|value| value.text != text);
-            let stand_in = if is_taken { self.compute(rule, text, COLLISION_DIGITS) } else { short };
-            self.insert(&stand_in, OriginalValue { text: text.to_owned(), class: Some(class) });
-            self.of_values.insert(name.clone(), stand_in);
+            let placeholder = if is_taken { self.compute(rule, text, COLLISION_DIGITS) } else { short };
+            self.insert(&placeholder, OriginalValue { text: text.to_owned(), class: Some(class) });
+            self.of_values.insert(name.clone(), placeholder);
         }
         &self.of_values[&name]
     }
@@ -97,8 +97,10 @@ impl Placeholders {
             let is_first = parts.is_empty();
             let numbered =
                 whole.trim_start_matches(|letter: char| letter.is_ascii_digit()).strip_prefix(['\t', ':', '→']);
-            let own = numbered.filter(|_| !is_first).map_or(whole, str::trim_start);
-            parts.extend((!own.is_empty()).then(|| end - own.len()..end - own.len() + own.trim_end().len()));
+            let content = numbered.filter(|_| !is_first).map_or(whole, str::trim_start);
+            parts.extend(
+                (!content.is_empty()).then(|| end - content.len()..end - content.len() + content.trim_end().len()),
+            );
         }
         parts
     }
@@ -114,7 +116,7 @@ impl Placeholders {
         }
         self.searched = searched;
         let mut known = Vec::new();
-        for ((_, value), stand_in) in &self.of_values {
+        for ((_, value), placeholder) in &self.of_values {
             let is_letter = |letter: char| letter.is_ascii_alphanumeric();
             let places = text.match_indices(value).map(|(at, _)| at..at + value.len());
             let words =
@@ -124,7 +126,7 @@ impl Placeholders {
                     .get(edits.partition_point(|(other, _)| other.end <= at.start))
                     .is_none_or(|(next, _)| at.end <= next.start)
             };
-            known.extend(words.filter(is_free).map(|at| (at, stand_in.clone())));
+            known.extend(words.filter(is_free).map(|at| (at, placeholder.clone())));
         }
         edits.append(&mut known);
         edits.sort_by_key(|(at, _)| (at.start, std::cmp::Reverse(at.end)));
@@ -178,10 +180,10 @@ impl Placeholders {
         self.numbers.record(text);
     }
 
-    /// Returns whether the client sent a URL that starts with `begin`. If the placeholder is in the host, `begin` must
-    /// include the rest of the host.
-    pub(crate) fn has_url(&self, begin: &str) -> bool {
-        self.addresses.contains(begin)
+    /// Returns whether the client sent a URL that starts with `prefix`. If the placeholder is in the host, `prefix`
+    /// must include the rest of the host.
+    pub(crate) fn has_url(&self, prefix: &str) -> bool {
+        self.addresses.contains(prefix)
     }
 
     /// Returns the ranges in the client's text that equal one of this request's placeholders, whether by accident or on
@@ -198,19 +200,19 @@ impl Placeholders {
     /// Returns a substitute for text that [`Placeholders::find_literals`] found. The model sees the substitute, and the response
     /// restores the text as the client typed it.
     pub fn escape_literal(&mut self, text: &str) -> String {
-        let stand_in = format!("{}_>", text.trim_end_matches('>'));
-        self.insert(&stand_in, OriginalValue { text: text.to_owned(), class: None });
-        stand_in
+        let placeholder = format!("{}_>", text.trim_end_matches('>'));
+        self.insert(&placeholder, OriginalValue { text: text.to_owned(), class: None });
+        placeholder
     }
 
-    fn insert(&mut self, stand_in: &str, value: OriginalValue) {
-        self.names.insert(stand_in.trim_matches(['<', '>']).to_ascii_uppercase(), stand_in.to_owned());
-        self.values.insert(stand_in.to_owned(), value);
+    fn insert(&mut self, placeholder: &str, value: OriginalValue) {
+        self.names.insert(placeholder.trim_matches(['<', '>']).to_ascii_uppercase(), placeholder.to_owned());
+        self.values.insert(placeholder.to_owned(), value);
     }
 
     /// Returns the original value of a placeholder.
-    pub(crate) fn value(&self, stand_in: &str) -> Option<&OriginalValue> {
-        self.values.get(stand_in)
+    pub(crate) fn value(&self, placeholder: &str) -> Option<&OriginalValue> {
+        self.values.get(placeholder)
     }
 
     /// Returns the placeholder with this name, if any, and whether the name is a prefix of another placeholder's name.

@@ -60,7 +60,7 @@ const NAME_MAX: usize = 256;
 fn match_delimited<'a>(
     values: &'a Placeholders,
     text: &[u8],
-    (before, behind, escapes): (&str, &str, EscapeStyle),
+    (before, after, escapes): (&str, &str, EscapeStyle),
 ) -> PlaceholderMatch<'a> {
     match match_prefix(text, before) {
         None => return PlaceholderMatch::Open,
@@ -80,29 +80,29 @@ fn match_delimited<'a>(
         };
         name.push(char::from(letter.to_ascii_uppercase()));
         at += 1;
-        let (stand_in, may_go_on) = values.find_by_name(&name);
-        if let Some(stand_in) = stand_in {
-            let is_over = match behind {
+        let (placeholder, may_continue) = values.find_by_name(&name);
+        if let Some(placeholder) = placeholder {
+            let is_over = match after {
                 "" => text.get(at).map(|next| !next.is_ascii_alphanumeric()),
-                _ => match_prefix(&text[at..], behind),
+                _ => match_prefix(&text[at..], after),
             };
             match is_over {
                 None => return PlaceholderMatch::Open,
-                Some(true) => return PlaceholderMatch::StandIn(stand_in, at + behind.len(), escapes),
+                Some(true) => return PlaceholderMatch::StandIn(placeholder, at + after.len(), escapes),
                 Some(false) => {}
             }
         }
-        if !may_go_on {
+        if !may_continue {
             return PlaceholderMatch::Other;
         }
     }
 }
 
-/// Returns whether `text` starts with `begin`, ignoring ASCII case. Returns `None` if `text` is too short to decide.
-fn match_prefix(text: &[u8], begin: &str) -> Option<bool> {
-    let shared = text.len().min(begin.len());
-    let is_alike = text[..shared].eq_ignore_ascii_case(&begin.as_bytes()[..shared]);
-    (!is_alike || shared == begin.len()).then_some(is_alike)
+/// Returns whether `text` starts with `prefix`, ignoring ASCII case. Returns `None` if `text` is too short to decide.
+fn match_prefix(text: &[u8], prefix: &str) -> Option<bool> {
+    let shared = text.len().min(prefix.len());
+    let is_alike = text[..shared].eq_ignore_ascii_case(&prefix.as_bytes()[..shared]);
+    (!is_alike || shared == prefix.len()).then_some(is_alike)
 }
 
 impl EscapeStyle {

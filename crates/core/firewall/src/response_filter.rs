@@ -58,40 +58,49 @@ pub struct ResponseFilter {
 
 impl ResponseFilter {
     /// Creates a filter for a new text.
-    pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: TextDestination) -> Self {
-        let only = |is_it: fn(Mode) -> bool| {
-            let own: Modes = modes.iter().map(|&mode| if is_it(mode) { mode } else { Mode::Disabled }).collect();
-            own.iter().any(|&mode| mode != Mode::Disabled).then(|| TextStream::new(scanner.clone(), own))
+    pub fn new(scanner: Arc<Scanner>, modes: Modes, destination: TextDestination) -> Self {
+        let only = |predicate: fn(Mode) -> bool| {
+            let selected_modes: Modes =
+                modes.iter().map(|&mode| if predicate(mode) { mode } else { Mode::Disabled }).collect();
+            selected_modes
+                .iter()
+                .any(|&mode| mode != Mode::Disabled)
+                .then(|| TextStream::new(scanner.clone(), selected_modes))
         };
-        let acting = only(Mode::is_enforcing);
-        let counting = only(|mode| mode == Mode::Monitor);
-        let returning =
-            Restorer { goes, waits: String::new(), address: UrlTracker::default(), host: None, is_in_word: false };
-        Self { scanner, modes, acting, counting, returning }
+        let enforcing = only(Mode::is_enforcing);
+        let monitoring = only(|mode| mode == Mode::Monitor);
+        let restorer = Restorer {
+            goes: destination,
+            waits: String::new(),
+            address: UrlTracker::default(),
+            host: None,
+            is_in_word: false,
+        };
+        Self { scanner, modes, acting: enforcing, counting: monitoring, returning: restorer }
     }
 
     /// Processes the next chunk of the text, and passes the resulting events to `out`.
     pub fn push(&mut self, values: &Placeholders, piece: &str, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let Self { scanner, modes, acting, counting, returning } = self;
-        if let Some(counting) = counting {
-            counting.push(piece, member, &mut |part| report_match(&part, out));
+        let Self { scanner, modes, acting: enforcing, counting: monitoring, returning } = self;
+        if let Some(monitoring) = monitoring {
+            monitoring.push(piece, member, &mut |part| report_match(&part, out));
         }
-        match acting {
+        match enforcing {
             None => returning.push(values, piece, out),
-            Some(acting) => {
-                acting.push(piece, member, &mut |part| apply_mode(scanner, modes, values, returning, part, out))
+            Some(enforcing) => {
+                enforcing.push(piece, member, &mut |part| apply_mode(scanner, modes, values, returning, part, out))
             }
         }
     }
 
     /// Processes the end of the text, and flushes all buffered output.
     pub fn finish(&mut self, values: &Placeholders, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let Self { scanner, modes, acting, counting, returning } = self;
-        if let Some(counting) = counting {
-            counting.finish(member, &mut |part| report_match(&part, out));
+        let Self { scanner, modes, acting: enforcing, counting: monitoring, returning } = self;
+        if let Some(monitoring) = monitoring {
+            monitoring.finish(member, &mut |part| report_match(&part, out));
         }
-        if let Some(acting) = acting {
-            acting.finish(member, &mut |part| apply_mode(scanner, modes, values, returning, part, out));
+        if let Some(enforcing) = enforcing {
+            enforcing.finish(member, &mut |part| apply_mode(scanner, modes, values, returning, part, out));
         }
         returning.flush(values, out);
         returning.resolve_host_placeholder(values, HostState::Ends, out);
@@ -115,31 +124,39 @@ fn apply_mode(
     scanner: &Scanner,
     modes: &Modes,
     values: &Placeholders,
-    returning: &mut Restorer,
+    restorer: &mut Restorer,
     part: ScanEvent<'_>,
     out: &mut dyn FnMut(FilterEvent<'_>),
 ) {
     match part {
-        ScanEvent::Text(text) => returning.push(values, text, out),
+        ScanEvent::Text(text) => restorer.push(values, text, out),
         ScanEvent::Found(rule) => out(FilterEvent::Found(rule)),
-        ScanEvent::Match(rule, was) => {
-            returning.flush(values, out);
-            returning.resolve_host_placeholder(values, HostState::GoesOn, out);
-            returning.is_in_word = false;
+        ScanEvent::Match(rule, original) => {
+            restorer.flush(values, out);
+            restorer.resolve_host_placeholder(values, HostState::GoesOn, out);
+            restorer.is_in_word = false;
             if modes[usize::from(rule)] == Mode::Enforce {
                 out(FilterEvent::Blocked(rule));
-            } else if returning.goes == TextDestination::Sealed
-                || matches!(returning.goes, TextDestination::ToTool { .. })
+            } else if restorer.goes == TextDestination::Sealed
+                || matches!(restorer.goes, TextDestination::ToTool { .. })
             {
                 // Tool arguments contain the model's or the client's own values. Leave them unchanged, because a
                 // placeholder that a tool writes to a file could never be resolved.
-                returning.address.advance(was);
-                out(FilterEvent::Same(was));
+                restorer.address.advance(original);
+                out(FilterEvent::Same(original));
             } else {
-                let is_own = scanner.scans_both_directions(rule) && values.numbers.contains(was);
-                let text = if is_own { was.to_owned() } else { values.response_replacement(scanner.name(rule), was) };
-                returning.address.advance(&text);
-                out(if text == was { FilterEvent::Same(was) } else { FilterEvent::Other { was, text: &text } });
+                let is_own = scanner.scans_both_directions(rule) && values.numbers.contains(original);
+                let text = if is_own {
+                    original.to_owned()
+                } else {
+                    values.response_replacement(scanner.name(rule), original)
+                };
+                restorer.address.advance(&text);
+                out(if text == original {
+                    FilterEvent::Same(original)
+                } else {
+                    FilterEvent::Other { was: original, text: &text }
+                });
             }
         }
     }
@@ -205,10 +222,10 @@ impl Restorer {
                 host.push_str(&rest[..until]);
                 rest = &rest[until..];
                 if !rest.is_empty() || host.len() > HOST_MAX {
-                    let may_go_on = rest.is_empty() || rest.starts_with(['<', '\\']);
+                    let may_continue = rest.is_empty() || rest.starts_with(['<', '\\']);
                     self.resolve_host_placeholder(
                         values,
-                        if may_go_on { HostState::MayEnd } else { HostState::Ends },
+                        if may_continue { HostState::MayEnd } else { HostState::Ends },
                         out,
                     );
                 }
@@ -226,16 +243,19 @@ impl Restorer {
             });
             let (at, begins) = next.unwrap_or((rest.len(), PlaceholderMatch::Other));
             self.emit_unchanged(&rest[..at], out);
-            let PlaceholderMatch::StandIn(stand_in, length, escapes) = begins else {
+            let PlaceholderMatch::StandIn(placeholder, length, escapes) = begins else {
                 return self.waits.push_str(&rest[at..]);
             };
-            let written =
-                PlaceholderSpelling { stand_in: stand_in.to_owned(), text: rest[at..at + length].to_owned(), escapes };
+            let written = PlaceholderSpelling {
+                stand_in: placeholder.to_owned(),
+                text: rest[at..at + length].to_owned(),
+                escapes,
+            };
             (rest, self.is_in_word) = (&rest[at + length..], false);
             if self.address.is_in_host() {
                 self.host = Some((written, String::new()));
             } else {
-                let is_own = self.address.push_placeholder(stand_in).is_some_and(|address| values.has_url(address));
+                let is_own = self.address.push_placeholder(placeholder).is_some_and(|address| values.has_url(address));
                 self.emit_restored(values, &written, is_own, out);
             }
         }
@@ -250,8 +270,8 @@ impl Restorer {
     ) {
         let Some((written, rest)) = self.host.take() else { return };
         let before = self.address.text();
-        let stand_in = &written.stand_in;
-        let was_sent = host != HostState::GoesOn && values.has_url(&format!("{before}{stand_in}{rest}"));
+        let placeholder = &written.stand_in;
+        let was_sent = host != HostState::GoesOn && values.has_url(&format!("{before}{placeholder}{rest}"));
         let is_machine = |value: &str| match value.contains('@') {
             // A password followed by `@` and a host looks like an email address.
             true => before.ends_with(['/', ':']),
@@ -261,9 +281,9 @@ impl Restorer {
         let is_own_machine = values.is_of_agent
             && host == HostState::Ends
             && (rest.is_empty() || rest.starts_with(':') && !rest.contains(['@', '%', '&']))
-            && values.value(stand_in).is_some_and(|value| is_machine(&value.text));
+            && values.value(placeholder).is_some_and(|value| is_machine(&value.text));
         self.emit_restored(values, &written, was_sent || is_own_machine, out);
-        self.address.push_placeholder(stand_in);
+        self.address.push_placeholder(placeholder);
         self.emit_unchanged(&rest, out);
     }
 
@@ -271,20 +291,20 @@ impl Restorer {
         &self,
         values: &Placeholders,
         written: &PlaceholderSpelling,
-        is_own_address: bool,
+        is_client_url: bool,
         out: &mut dyn FnMut(FilterEvent<'_>),
     ) {
-        match values.value(&written.stand_in).filter(|value| self.can_restore(value.class, is_own_address)) {
+        match values.value(&written.stand_in).filter(|value| self.can_restore(value.class, is_client_url)) {
             Some(value) => out(FilterEvent::Other { was: &written.text, text: &written.escapes.escape(&value.text) }),
             None => out(FilterEvent::Same(&written.text)),
         }
     }
 
-    fn can_restore(&self, class: Option<DataClass>, is_own_address: bool) -> bool {
+    fn can_restore(&self, class: Option<DataClass>, is_client_url: bool) -> bool {
         match (class, self.goes) {
             // The client typed this placeholder-like text itself.
             (None, _) => true,
-            _ if self.address.is_in_url() && !is_own_address => false,
+            _ if self.address.is_in_url() && !is_client_url => false,
             (Some(_), TextDestination::ToClient)
             | (Some(DataClass::Personal | DataClass::Attack), TextDestination::ToTool { .. }) => true,
             (Some(_), TextDestination::ToTool { is_trusted }) => is_trusted,
@@ -301,8 +321,8 @@ impl Restorer {
     }
 
     fn flush(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let waits = std::mem::take(&mut self.waits);
-        self.restore(values, &waits, true, out);
+        let pending = std::mem::take(&mut self.waits);
+        self.restore(values, &pending, true, out);
     }
 }
 
@@ -463,6 +483,6 @@ mod tests {
             text.push(&Placeholders::default(), piece, "", &mut |step| steps.push(format!("{step:?}")));
             assert_eq!(text.buffered_bytes(), 0);
         }
-        assert_eq!(steps, ["Same(\"ask bob\")", "Same(\"@b.de\")", "Found(0)", "Same(\" now\")"]);
+        assert_eq!(steps, ["Unchanged(\"ask bob\")", "Unchanged(\"@b.de\")", "Found(0)", "Unchanged(\" now\")"]);
     }
 }

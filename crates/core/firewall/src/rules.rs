@@ -199,8 +199,8 @@ impl Service {
         let is_plain =
             |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         match self.guardrail.split(':').collect::<Vec<_>>()[..] {
-            ["arn", _, "bedrock", region, _, of]
-                if is_plain(region) && of.strip_prefix("guardrail/").is_some_and(is_plain) =>
+            ["arn", _, "bedrock", region, _, resource]
+                if is_plain(region) && resource.strip_prefix("guardrail/").is_some_and(is_plain) =>
             {
                 region
             }
@@ -301,12 +301,12 @@ pub enum RuleScope {
 
 impl RuleScope {
     /// Returns whether this scope covers the caller or the model that receives the request.
-    fn covers(&self, whose: RuleSubject<'_>) -> bool {
+    fn covers(&self, subject: RuleSubject<'_>) -> bool {
         match self {
             Self::Cluster => true,
-            Self::Model(model) => whose.model.contains(&model.as_str()),
-            Self::Team(team) => whose.team == Some(*team),
-            Self::Key(key) => *key == whose.key,
+            Self::Model(model) => subject.model.contains(&model.as_str()),
+            Self::Team(team) => subject.team == Some(*team),
+            Self::Key(key) => *key == subject.key,
         }
     }
 }
@@ -380,17 +380,17 @@ impl RuleSubject<'_> {
 
 impl Rule {
     /// Returns the rule's mode for a request, which is the strictest mode among the request's models.
-    pub fn mode(&self, whose: RuleSubject<'_>) -> Mode {
-        whose.per_model().map(|whose| self.mode_for_one_model(whose)).max().unwrap_or_default()
+    pub fn mode(&self, subject: RuleSubject<'_>) -> Mode {
+        subject.per_model().map(|subject| self.mode_for_one_model(subject)).max().unwrap_or_default()
     }
 
-    fn mode_for_one_model(&self, whose: RuleSubject<'_>) -> Mode {
+    fn mode_for_one_model(&self, subject: RuleSubject<'_>) -> Mode {
         // The narrowest scope comes last.
-        let mut matching = self.modes.iter().rev().filter(|(of, _)| of.covers(whose));
+        let mut matching = self.modes.iter().rev().filter(|(scope, _)| scope.covers(subject));
         match matching.next() {
             // No name of a model can weaken the mode that is set for another of its names.
             Some((RuleScope::Model(_), &mode)) => matching
-                .filter(|(of, _)| matches!(of, RuleScope::Model(_)))
+                .filter(|(scope, _)| matches!(scope, RuleScope::Model(_)))
                 .map(|(_, mode)| *mode)
                 .fold(mode, Mode::max),
             Some((_, &mode)) => mode,
@@ -399,8 +399,8 @@ impl Rule {
     }
 
     /// Returns the scope whose exceptions apply to a request in addition to the global exceptions.
-    pub(crate) fn exception_scope(&self, whose: RuleSubject<'_>) -> Option<&RuleScope> {
-        self.allow_for.keys().rfind(|of| of.covers(whose))
+    pub(crate) fn exception_scope(&self, subject: RuleSubject<'_>) -> Option<&RuleScope> {
+        self.allow_for.keys().rfind(|scope| scope.covers(subject))
     }
 
     /// Returns the rule's strictest mode across all scopes.
@@ -432,14 +432,14 @@ impl RuleSet {
     }
 
     /// Returns whether a request comes from a coding agent.
-    pub fn is_coding_agent(&self, whose: RuleSubject<'_>) -> bool {
-        self.coding_agents.iter().any(|of| whose.per_model().any(|whose| of.covers(whose)))
+    pub fn is_coding_agent(&self, subject: RuleSubject<'_>) -> bool {
+        self.coding_agents.iter().any(|scope| subject.per_model().any(|subject| scope.covers(subject)))
     }
 
     /// Returns whether any rule has a mode or an exception for a specific model.
     pub fn has_model_scopes(&self) -> bool {
         let mut scopes = self.rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
-        scopes.any(|of| matches!(of, RuleScope::Model(_)))
+        scopes.any(|scope| matches!(scope, RuleScope::Model(_)))
     }
 
     /// Validates the rules and checks their limits. Patterns are validated later, when they are compiled.

@@ -52,23 +52,27 @@ impl Prefilter {
         for (bit, pattern) in rules.iter().enumerate().filter_map(|(bit, rule)| Some((bit, rule.pattern.as_ref()?))) {
             group.anywhere |= u64::from(!pattern.bounds[0]) << bit;
             let MatchStarts { first, pairs } = pattern.match_starts();
-            group.first.iter_mut().zip(first).for_each(|(of, may)| *of |= u64::from(may) << bit);
+            group.first.iter_mut().zip(first).for_each(|(mask, may)| *mask |= u64::from(may) << bit);
             for (table, rows) in group.pairs.iter_mut().zip(pairs) {
                 let bits = rows.into_iter().flat_map(|row| (0..32).map(move |second| u64::from(row >> second & 1)));
-                table.iter_mut().zip(bits).for_each(|(of, may)| *of |= may << bit);
+                table.iter_mut().zip(bits).for_each(|(mask, may)| *mask |= may << bit);
             }
         }
         group
     }
 
-    /// Returns the subset of the rules in `these` that can match at the start of `text`.
-    fn candidates(&self, text: &[u8], these: u64) -> u64 {
+    /// Returns the subset of the rules in `enabled` that can match at the start of `text`.
+    fn candidates(&self, text: &[u8], enabled: u64) -> u64 {
         match text {
             &[a, b, c, d, ..] => {
-                let these = these & self.first[usize::from(a)];
-                if these == 0 { 0 } else { these & self.pairs[0][pair_index(a, b)] & self.pairs[1][pair_index(c, d)] }
+                let enabled = enabled & self.first[usize::from(a)];
+                if enabled == 0 {
+                    0
+                } else {
+                    enabled & self.pairs[0][pair_index(a, b)] & self.pairs[1][pair_index(c, d)]
+                }
             }
-            &[a, ..] => these & self.first[usize::from(a)],
+            &[a, ..] => enabled & self.first[usize::from(a)],
             [] => 0,
         }
     }
@@ -145,11 +149,11 @@ impl Scanner {
     /// # Errors
     /// Returns an error if a rule cannot be compiled. The error identifies the rule.
     pub fn new(rules: &RuleSet) -> Result<Self, BadRule> {
-        let looks = rules.rules.iter().filter(|(_, rule)| rule.strictest_mode() != Mode::Disabled);
+        let enabled = rules.rules.iter().filter(|(_, rule)| rule.strictest_mode() != Mode::Disabled);
         // Compile an additional copy of a rule for each scope that has its own exceptions.
-        let each = looks.flat_map(|(name, rule)| {
-            let of = std::iter::once(None).chain(rule.allow_for.keys().cloned().map(Some));
-            of.map(move |of| CompiledRule::new(name, rule, of))
+        let each = enabled.flat_map(|(name, rule)| {
+            let scope = std::iter::once(None).chain(rule.allow_for.keys().cloned().map(Some));
+            scope.map(move |scope| CompiledRule::new(name, rule, scope))
         });
         let rules = each.collect::<Result<Vec<_>, _>>()?;
         let groups = rules.chunks(GROUP_SIZE).map(Prefilter::new).collect();
@@ -157,11 +161,11 @@ impl Scanner {
     }
 
     /// Returns the mode of each rule for a request or its response.
-    pub fn modes(&self, whose: RuleSubject<'_>, way: Direction) -> Modes {
-        let mode = |ready: &CompiledRule| match (ready.rule.looks_at, way) {
+    pub fn modes(&self, subject: RuleSubject<'_>, direction: Direction) -> Modes {
+        let mode = |compiled: &CompiledRule| match (compiled.rule.looks_at, direction) {
             (ScanTarget::Requests, Direction::Answer) | (ScanTarget::Answers, Direction::Request) => Mode::Disabled,
-            _ if ready.rule.exception_scope(whose) != ready.of.as_ref() => Mode::Disabled,
-            _ => ready.rule.mode(whose),
+            _ if compiled.rule.exception_scope(subject) != compiled.of.as_ref() => Mode::Disabled,
+            _ => compiled.rule.mode(subject),
         };
         self.rules.iter().map(mode).collect()
     }
@@ -193,7 +197,7 @@ impl Scanner {
 
     /// Iterates over the index, name and definition of each rule.
     pub fn rules(&self) -> impl Iterator<Item = (u16, &Arc<str>, &Rule)> {
-        (0..).zip(&self.rules).map(|(at, ready)| (at, &ready.name, &ready.rule))
+        (0..).zip(&self.rules).map(|(at, compiled)| (at, &compiled.name, &compiled.rule))
     }
 
     /// Returns the maximum match length of the rules that redact or block, which limits how much of a stream is held
@@ -224,10 +228,10 @@ impl Scanner {
         if text.is_empty() || !END_USER_FIELDS.contains(&member) {
             return None;
         }
-        let is_it = |(rule, mode): (&CompiledRule, &Mode)| {
+        let is_end_user_rule = |(rule, mode): (&CompiledRule, &Mode)| {
             *mode != Mode::Disabled && rule.rule.finds == Detector::BuiltIn && *rule.name == *"end_user"
         };
-        let rule = self.rules.iter().zip(modes.iter()).position(is_it)?;
+        let rule = self.rules.iter().zip(modes.iter()).position(is_end_user_rule)?;
         (!self.rules[rule].is_allowed(text))
             .then(|| RuleMatch { rule: u16::try_from(rule).unwrap_or(u16::MAX), at: 0..text.len() })
     }
@@ -250,16 +254,16 @@ impl Scanner {
         let mut at = progress.at;
         // Skip rules that need a character class that the complete text lacks. A partial text could still gain any
         // class.
-        let signs = if is_whole && at == 0 { CharClasses::from_text(bytes) } else { CharClasses::ALL };
-        let looking = self.active_masks(modes, signs);
+        let classes = if is_whole && at == 0 { CharClasses::from_text(bytes) } else { CharClasses::ALL };
+        let looking = self.active_masks(modes, classes);
         if looking.iter().all(|&bits| bits == 0) {
             progress.at = bytes.len();
             return;
         }
         let is_anywhere = self.groups.iter().zip(&looking).any(|(group, &looking)| group.anywhere & looking != 0);
-        let mut goes_on = text[..at].chars().next_back().is_some_and(is_word_char);
+        let mut continues_word = text[..at].chars().next_back().is_some_and(is_word_char);
         while let Some(&byte) = bytes.get(at) {
-            if goes_on && !is_anywhere && byte.is_ascii_alphanumeric() {
+            if continues_word && !is_anywhere && byte.is_ascii_alphanumeric() {
                 // No match can start before the end of this word.
                 let rest = &bytes[at..];
                 at += rest.iter().position(|byte| !byte.is_ascii_alphanumeric()).unwrap_or(rest.len());
@@ -272,13 +276,13 @@ impl Scanner {
             };
             // Digits after a decimal point continue the preceding number.
             let is_fraction = byte.is_ascii_digit() && matches!(bytes[..at], [.., b'0'..=b'9', b'.']);
-            let in_word = goes_on && is_word || is_fraction;
+            let in_word = continues_word && is_word || is_fraction;
             for (number, (group, &looking)) in self.groups.iter().zip(&looking).enumerate() {
-                let mut these =
+                let mut enabled =
                     group.candidates(&bytes[at..], if in_word { looking & group.anywhere } else { looking });
-                while these != 0 {
-                    let rule = number * GROUP_SIZE + these.trailing_zeros() as usize;
-                    these &= these - 1;
+                while enabled != 0 {
+                    let rule = number * GROUP_SIZE + enabled.trailing_zeros() as usize;
+                    enabled &= enabled - 1;
                     if self.match_rule(rule, (text, at, member), is_whole, &mut ends, (progress, found))
                         == MatchStatus::Open
                     {
@@ -287,24 +291,24 @@ impl Scanner {
                     }
                 }
             }
-            goes_on = is_word;
+            continues_word = is_word;
             at += width;
         }
         progress.at = at;
     }
 
-    /// Returns a bit mask for each group, with the enabled rules that can match a text containing `signs`.
-    fn active_masks(&self, modes: &Modes, signs: CharClasses) -> Vec<u64> {
-        let looks = |(mode, ready): (&Mode, &CompiledRule)| {
-            *mode != Mode::Disabled && ready.pattern.as_ref().is_some_and(|pattern| signs.contains(pattern.needs))
+    /// Returns a bit mask for each group, with the enabled rules that can match a text containing `classes`.
+    fn active_masks(&self, modes: &Modes, classes: CharClasses) -> Vec<u64> {
+        let is_active = |(mode, compiled): (&Mode, &CompiledRule)| {
+            *mode != Mode::Disabled && compiled.pattern.as_ref().is_some_and(|pattern| classes.contains(pattern.needs))
         };
         let bits = |(modes, rules): (&[Mode], &[CompiledRule])| {
-            modes.iter().zip(rules).enumerate().map(|(bit, of)| u64::from(looks(of)) << bit).sum::<u64>()
+            modes.iter().zip(rules).enumerate().map(|(bit, entry)| u64::from(is_active(entry)) << bit).sum::<u64>()
         };
         modes.chunks(GROUP_SIZE).zip(self.rules.chunks(GROUP_SIZE)).map(bits).collect()
     }
 
-    /// Matches one rule at one position. Returns [`MatchStatus::Open`] if more text is needed to decide.
+    /// Matches one rule at one position. Returns [`MatchStatus::NeedsMoreInput`] if the result is still undecided.
     fn match_rule(
         &self,
         rule: usize,
@@ -313,9 +317,9 @@ impl Scanner {
         ends: &mut Vec<usize>,
         (progress, found): (&mut Progress, &mut Vec<RuleMatch>),
     ) -> MatchStatus {
-        let ready = &self.rules[rule];
+        let compiled = &self.rules[rule];
         let rule = u16::try_from(rule).unwrap_or(u16::MAX);
-        let Some(pattern) = &ready.pattern else { return MatchStatus::Done };
+        let Some(pattern) = &compiled.pattern else { return MatchStatus::Done };
         if progress.ends.iter().any(|&(other, end)| other == rule && end > at) {
             return MatchStatus::Done;
         }
@@ -327,7 +331,7 @@ impl Scanner {
             return MatchStatus::Open;
         }
         let table = &mut progress.table;
-        if let Some(&end) = ends.iter().rev().find(|&&end| ready.is_match(text, at..at + end, member, table)) {
+        if let Some(&end) = ends.iter().rev().find(|&&end| compiled.is_match(text, at..at + end, member, table)) {
             progress.ends.retain(|&(other, _)| other != rule);
             progress.ends.push((rule, at + end));
             found.push(RuleMatch { rule, at: at..at + end });
@@ -337,7 +341,7 @@ impl Scanner {
 }
 
 impl CompiledRule {
-    fn new(name: &str, rule: &Rule, of: Option<RuleScope>) -> Result<Self, BadRule> {
+    fn new(name: &str, rule: &Rule, scope: Option<RuleScope>) -> Result<Self, BadRule> {
         let known: Option<&'static BuiltInRule> = builtin::find(name);
         let pattern = match (&rule.finds, known) {
             (Detector::BuiltIn, Some(known)) if known.longest > 0 => {
@@ -360,10 +364,10 @@ impl CompiledRule {
             allow: rule
                 .allow
                 .iter()
-                .chain(of.as_ref().and_then(|of| rule.allow_for.get(of)).into_iter().flatten())
+                .chain(scope.as_ref().and_then(|scope| rule.allow_for.get(scope)).into_iter().flatten())
                 .map(|text| AllowPattern::parse(&text.to_lowercase()))
                 .collect(),
-            of,
+            of: scope,
             rule: rule.clone(),
         })
     }

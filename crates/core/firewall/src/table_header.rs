@@ -12,7 +12,7 @@ const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 /// A tracker for the table at the current position of a text. Each line is read only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeaderTracker {
-    /// The start offset of the current line. `end` is the line's end offset, once it has been computed.
+    /// The start offset of the current line. `line_end` is the line's end offset, once it has been computed.
     next: usize,
     end: Option<usize>,
     /// The byte ranges of the header cells, which are delimited by `separator`.

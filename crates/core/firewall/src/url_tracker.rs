@@ -65,11 +65,11 @@ impl UrlTracker {
 
     /// Appends a placeholder to the current URL, and returns the URL including the placeholder. Returns `None` outside
     /// a URL or if the URL is too long.
-    pub(crate) fn push_placeholder(&mut self, stand_in: &str) -> Option<&str> {
+    pub(crate) fn push_placeholder(&mut self, placeholder: &str) -> Option<&str> {
         if !self.is_in || self.text.len() >= URL_MAX {
             return None;
         }
-        self.text.push_str(stand_in);
+        self.text.push_str(placeholder);
         Some(&self.text)
     }
 

@@ -41,8 +41,8 @@ impl Block {
 
     #[inline]
     fn mask(self, test: impl Fn(u8x16) -> u8x16) -> u64 {
-        let of = |at: usize| u64::from(test(self.0[at]).to_bitmask()) << (16 * at);
-        of(0) | of(1) | of(2) | of(3)
+        let lane_mask = |at: usize| u64::from(test(self.0[at]).to_bitmask()) << (16 * at);
+        lane_mask(0) | lane_mask(1) | lane_mask(2) | lane_mask(3)
     }
 }
 

@@ -162,7 +162,7 @@ mod tests {
     ];
     const OTHERS: [&str; 10] = ["\"", "\\", "\n", "\u{1f}", "\\x", "\\é", "\\u12g4", "\\u12", "\\ud800", "\\udc00"];
 
-    /// Checks that [`find_end`] and [`read`] agree with `serde_json`.
+    /// Checks that [`find_end`] and [`decode`] agree with `serde_json`.
     fn compare(inside: &str) {
         let text = format!("\"{inside}");
         let raw = serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>().next().and_then(Result::ok);

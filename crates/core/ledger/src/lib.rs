@@ -9,16 +9,16 @@
 //!
 //! 1. The node that receives the request calls [`holder::LeaseHolder::admit`]. The node holds a *lease*, which includes
 //!    a *slice* of each pool and of each busy caller's limits, for admission in memory. If the slices cover the request
-//!    and no requests are queued for the pool, the request is admitted immediately ([`holder::Decision::Go`]).
+//!    and no requests are queued for the pool, the request is admitted immediately ([`holder::Decision::Admit`]).
 //!    Otherwise **the request waits** ([`holder::Decision::Wait`]), and the node includes it in its next message to the
-//!    leader ([`holder::LeaseHolder::contact`]).
+//!    leader ([`holder::LeaseHolder::next_message`]).
 //! 2. On the leader, [`policy::Policy::plan`] adds the request to its pool's queue. When the request reaches the head
 //!    of the queue, the leader proposes a *reservation* for its maximum usage, as one operation in a log entry.
 //! 3. On every node, [`state::State::apply`] applies the entry. It accepts the reservation only if every limit has
 //!    enough capacity, regardless of what the leader expected. A faulty or stale leader can therefore be unfair, but
 //!    cannot exceed a limit.
 //! 4. On the leader, [`policy::Policy::finish`] turns the outcomes into replies. On the request's node,
-//!    [`holder::LeaseHolder::reply`] processes the reply and ends the wait with a grant or a rejection. The only
+//!    [`holder::LeaseHolder::handle_reply`] processes the reply and ends the wait with a grant or a rejection. The only
 //!    requests that a node rejects on its own are those too large to ever fit in a limit.
 //! 5. When the request completes, [`holder::LeaseHolder::settle`] records its actual usage, which the node reports in
 //!    its next message.

@@ -1,16 +1,16 @@
 //! Time types for the ledger. The current time is always an argument, and this crate never reads a clock.
 //!
 //! There are two clocks. A node's *boot clock* counts local microseconds, and can run fast or slow by up to
-//! [`DRIFT_PPM_MAX`]. *Ledger time* comes from the timestamps of log entries. It never decreases and never runs ahead of real
-//! time (L7), so buckets never refill too much.
+//! [`DRIFT_PPM_MAX`]. *Ledger time* comes from the timestamps of log entries. It never decreases and never runs ahead
+//! of real time (L7), so buckets never refill too much.
 
 use crate::rules::Rules;
 
 /// The maximum drift of a boot clock, in parts per million.
 pub const DRIFT_PPM_MAX: u64 = 500;
 
-/// The duration of a lease unless it is renewed: `D`. A renewal takes at most 2.5 round trips, a small part of this at any supported
-/// distance.
+/// The duration of a lease unless it is renewed: `D`. A renewal takes at most 2.5 round trips, a small part of this at
+/// any supported distance.
 ///
 /// Units: microseconds.
 pub const LEASE_US: u64 = 2_500_000;
@@ -20,8 +20,8 @@ pub const LEASE_US: u64 = 2_500_000;
 /// Units: microseconds.
 pub const RENEW_US: u64 = 200_000;
 
-/// The maximum time between admitting a request and sending it: `delta`, of rule (g). It starts when the node has the grant, so the
-/// distance to the leader cannot affect it.
+/// The maximum time between admitting a request and sending it: `delta`, of rule (g). It starts when the node has the
+/// grant, so the distance to the leader cannot affect it.
 ///
 /// Units: microseconds.
 pub const SEND_TIMEOUT_US: u64 = 100_000;

@@ -83,9 +83,9 @@ impl Price {
 
     /// Returns the balance changes for a response for which the supplier receives `cost`.
     pub fn balance_changes(self, cost: u64) -> BalanceChanges {
-        let whole = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX / 4);
-        let supplier = whole(cost);
-        let commission = whole(self.commission(cost));
+        let to_signed = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX / 4);
+        let supplier = to_signed(cost);
+        let commission = to_signed(self.commission(cost));
         BalanceChanges { buyer: -(supplier + commission), supplier, commission }
     }
 

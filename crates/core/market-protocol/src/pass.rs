@@ -82,8 +82,8 @@ impl Pass {
     /// # Errors
     /// Returns an error if the signature is invalid, the pass has expired or the pass is for another endpoint. See
     /// [`PassError`].
-    pub fn verify(sealed: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, PassError> {
-        let pass: Self = marketplace.verify_token("pass", sealed).map_err(|BadSignature| PassError::Forged)?;
+    pub fn verify(token: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, PassError> {
+        let pass: Self = marketplace.verify_token("pass", token).map_err(|BadSignature| PassError::Forged)?;
         match () {
             () if pass.until_s.saturating_add(CLOCK_SKEW_S) < now_s => Err(PassError::Over),
             () if pass.endpoint != endpoint => Err(PassError::Elsewhere),
@@ -104,9 +104,9 @@ impl Pass {
     }
 }
 
-/// Returns the ID and expiration time of a pass without verifying its signature, or `None` if `sealed` is not a pass.
-pub fn decode_unverified(sealed: &str) -> Option<(String, u64)> {
-    signing::decode_unverified::<Pass>(sealed).map(|pass| (pass.id, pass.until_s))
+/// Returns the ID and expiration time of a pass without verifying its signature, or `None` if `token` is not a pass.
+pub fn decode_unverified(token: &str) -> Option<(String, u64)> {
+    signing::decode_unverified::<Pass>(token).map(|pass| (pass.id, pass.until_s))
 }
 
 impl Request<'_> {
@@ -118,12 +118,12 @@ impl Request<'_> {
         buyer.verify("request", &[self.pass, self.id, self.body, &self.at_s.to_string()], signature)
     }
 
-    /// Signs the request with the buyer's key, and returns the [`HEADERS`] with their values. `sealed` is the pass as
+    /// Signs the request with the buyer's key, and returns the [`HEADERS`] with their values. `token` is the pass as
     /// the marketplace signed it.
-    pub fn headers(&self, sealed: &str, buyer: &SigningKey) -> [(&'static str, String); 3] {
+    pub fn headers(&self, token: &str, buyer: &SigningKey) -> [(&'static str, String); 3] {
         let [pass, request, signature] = HEADERS;
         let signed = format!("{}.{}", self.at_s, self.sign(buyer));
-        [(pass, sealed.to_owned()), (request, self.id.to_owned()), (signature, signed)]
+        [(pass, token.to_owned()), (request, self.id.to_owned()), (signature, signed)]
     }
 
     /// Signs the request with the buyer's key.

@@ -20,11 +20,11 @@ pub struct Offer {
 impl Offer {
     /// Returns a score from 0 to 1, where higher is better.
     pub fn score(&self) -> f64 {
-        let part = |of: f64| if of.is_finite() { of.clamp(0.0, 1.0) } else { 0.0 };
-        0.40 * part(1.0 - self.usd_per_million / 30.0)
-            + 0.30 * part(1.0 - self.first_byte_p99_ms / 5_000.0)
-            + 0.15 * part(self.availability)
-            + 0.10 * part(self.tokens_per_sec / 50_000.0)
+        let clamp_unit = |value: f64| if value.is_finite() { value.clamp(0.0, 1.0) } else { 0.0 };
+        0.40 * clamp_unit(1.0 - self.usd_per_million / 30.0)
+            + 0.30 * clamp_unit(1.0 - self.first_byte_p99_ms / 5_000.0)
+            + 0.15 * clamp_unit(self.availability)
+            + 0.10 * clamp_unit(self.tokens_per_sec / 50_000.0)
             + 0.05 * if self.is_near { 1.0 } else { 0.5 }
     }
 

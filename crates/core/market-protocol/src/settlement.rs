@@ -21,13 +21,18 @@ pub enum Settlement {
 ///
 /// The costs can differ by at most 2%. If either side reports that the response was interrupted, they can differ by any
 /// amount, because only the supplier counted the tokens that were in transit.
-pub fn settle(price: Price, [buyer, supplier]: [Tokens; 2], is_cut: bool, left_nano_usd: u64) -> Settlement {
-    let [ours, theirs] = [price.cost(buyer), price.cost(supplier)];
-    let lower = ours.min(theirs);
-    let higher = ours.max(theirs);
-    let is_alike = u128::from(higher - lower) * 100 <= u128::from(higher) * u128::from(TOLERANCE_PERCENT);
-    let cost = if price.total(lower) <= left_nano_usd { lower } else { price.cost_within(left_nano_usd) };
-    match (is_alike, is_cut) {
+pub fn settle(
+    price: Price,
+    [buyer, supplier]: [Tokens; 2],
+    is_interrupted: bool,
+    remaining_nano_usd: u64,
+) -> Settlement {
+    let [buyer_cost, supplier_cost] = [price.cost(buyer), price.cost(supplier)];
+    let lower = buyer_cost.min(supplier_cost);
+    let higher = buyer_cost.max(supplier_cost);
+    let is_within_tolerance = u128::from(higher - lower) * 100 <= u128::from(higher) * u128::from(TOLERANCE_PERCENT);
+    let cost = if price.total(lower) <= remaining_nano_usd { lower } else { price.cost_within(remaining_nano_usd) };
+    match (is_within_tolerance, is_interrupted) {
         (true, _) => Settlement::Paid(cost),
         (false, true) => Settlement::Cut(cost),
         (false, false) => Settlement::Frozen,

@@ -33,8 +33,8 @@ impl SigningKey {
     }
 
     /// Signs a list of strings for a purpose. The encoding is unambiguous, so no other list produces the same message.
-    pub fn sign(&self, purpose: &str, words: &[&str]) -> String {
-        BASE64.encode(self.0.sign(encode_message(purpose, words).as_bytes()))
+    pub fn sign(&self, purpose: &str, parts: &[&str]) -> String {
+        BASE64.encode(self.0.sign(encode_message(purpose, parts).as_bytes()))
     }
 
     /// Serializes and signs `value` as a compact token.
@@ -63,17 +63,17 @@ impl PublicKey {
     /// Verifies a signature that [`SigningKey::sign`] created.
     ///
     /// # Errors
-    /// Returns an error if `signature` is not this key's signature of `purpose` and `words`.
-    pub fn verify(&self, purpose: &str, words: &[&str], signature: &str) -> Result<(), BadSignature> {
-        self.verify_bytes(encode_message(purpose, words).as_bytes(), signature)
+    /// Returns an error if `signature` is not this key's signature of `purpose` and `parts`.
+    pub fn verify(&self, purpose: &str, parts: &[&str], signature: &str) -> Result<(), BadSignature> {
+        self.verify_bytes(encode_message(purpose, parts).as_bytes(), signature)
     }
 
     /// Verifies and decodes a token that [`SigningKey::sign_token`] created.
     ///
     /// # Errors
     /// Returns an error if the token is malformed, was not signed by this key or was signed for another purpose.
-    pub fn verify_token<T: DeserializeOwned>(&self, purpose: &str, sealed: &str) -> Result<T, BadSignature> {
-        let (signed, signature) = sealed.rsplit_once('.').ok_or(BadSignature)?;
+    pub fn verify_token<T: DeserializeOwned>(&self, purpose: &str, token: &str) -> Result<T, BadSignature> {
+        let (signed, signature) = token.rsplit_once('.').ok_or(BadSignature)?;
         self.verify_bytes(signed.as_bytes(), signature)?;
         let (head, body) = signed.split_once('.').ok_or(BadSignature)?;
         let decoded = |text: &str| BASE64.decode(text).map_err(|_| BadSignature);
@@ -91,8 +91,8 @@ impl PublicKey {
 }
 
 /// Decodes the payload of a token without verifying its signature.
-pub(crate) fn decode_unverified<T: DeserializeOwned>(sealed: &str) -> Option<T> {
-    let body = sealed.split('.').nth(1)?;
+pub(crate) fn decode_unverified<T: DeserializeOwned>(token: &str) -> Option<T> {
+    let body = token.split('.').nth(1)?;
     serde_json::from_slice(&BASE64.decode(body).ok()?).ok()
 }
 
@@ -128,8 +128,8 @@ struct TokenHeader {
 }
 
 /// Joins the purpose and the words into one message, prefixing each with its length.
-fn encode_message(purpose: &str, words: &[&str]) -> String {
-    std::iter::once(&purpose).chain(words).map(|word| format!("{}:{word}\n", word.len())).collect()
+fn encode_message(purpose: &str, parts: &[&str]) -> String {
+    std::iter::once(&purpose).chain(parts).map(|part| format!("{}:{part}\n", part.len())).collect()
 }
 
 #[cfg(test)]

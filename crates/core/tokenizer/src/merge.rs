@@ -79,8 +79,8 @@ pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
         let end = parts[next].end;
         parts[next].rank = NO_RANK;
         parts[at].end = end;
-        if let Some(behind) = parts.get_mut(end) {
-            behind.before = at;
+        if let Some(following) = parts.get_mut(end) {
+            following.before = at;
         }
         count -= 1;
         note(&mut parts, &mut lowest, at);

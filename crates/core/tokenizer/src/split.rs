@@ -31,13 +31,16 @@ pub(crate) fn o200k(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Iterates over the pieces of `text`. `own` matches the pieces that are specific to a vocabulary. Both vocabularies
-/// split numbers and whitespace in the same way.
-fn split_with<'a>(text: &'a str, own: impl Fn(&'a str, char) -> Option<usize>) -> impl Iterator<Item = &'a str> {
+/// Iterates over the pieces of `text`. `match_specific` matches the pieces that are specific to a vocabulary. Both
+/// vocabularies split numbers and whitespace in the same way.
+fn split_with<'a>(
+    text: &'a str,
+    match_specific: impl Fn(&'a str, char) -> Option<usize>,
+) -> impl Iterator<Item = &'a str> {
     let mut rest = text;
     std::iter::from_fn(move || {
         let first = rest.chars().next()?;
-        let end = own(rest, first).unwrap_or_else(|| match Class::from_char(first) {
+        let end = match_specific(rest, first).unwrap_or_else(|| match Class::from_char(first) {
             Class::NUMBER => match_number(rest),
             _ => match_whitespace(rest),
         });
@@ -51,9 +54,9 @@ fn is_line_end(char: char) -> bool {
     matches!(char, '\r' | '\n')
 }
 
-/// Returns the length in bytes of the longest prefix of `text` whose characters satisfy `is`.
-fn run_len(text: &str, is: impl Fn(char) -> bool) -> usize {
-    text.char_indices().find(|&(_, char)| !is(char)).map_or(text.len(), |(at, _)| at)
+/// Returns the length in bytes of the longest prefix of `text` whose characters satisfy `predicate`.
+fn run_len(text: &str, predicate: impl Fn(char) -> bool) -> usize {
+    text.char_indices().find(|&(_, char)| !predicate(char)).map_or(text.len(), |(at, _)| at)
 }
 
 fn class_run_len(text: &str, any: Class) -> usize {
@@ -122,9 +125,9 @@ fn match_upper_then_lower(text: &str) -> Option<usize> {
 /// Matches ` ?[^\s\p{L}\p{N}]+` and any subsequent characters that satisfy `follows`.
 fn match_symbols(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     let start = usize::from(text.starts_with(' '));
-    let signs = run_len(&text[start..], |char| !Class::from_char(char).intersects(NON_SYMBOL));
-    let end = start + signs;
-    (signs > 0).then(|| end + run_len(&text[end..], follows))
+    let symbols_len = run_len(&text[start..], |char| !Class::from_char(char).intersects(NON_SYMBOL));
+    let end = start + symbols_len;
+    (symbols_len > 0).then(|| end + run_len(&text[end..], follows))
 }
 
 /// Matches `\p{N}{1,3}`.

@@ -48,15 +48,15 @@ pub fn wall_us() -> u64 {
 pub fn cluster_wall_us() -> u64 {
     match CLUSTER_OFFSET_US.load(Ordering::Relaxed) {
         UNKNOWN_OFFSET => wall_us(),
-        beyond_us => boot_us().saturating_add_signed(beyond_us),
+        offset_us => boot_us().saturating_add_signed(offset_us),
     }
 }
 
 /// Records how far the majority's wall clock is ahead of the local wall clock. Pass `None` to use the local wall clock.
 pub fn set_cluster_offset(ahead_us: Option<i64>) {
-    let beyond_us =
+    let offset_us =
         ahead_us.map(|ahead_us| wall_us().saturating_add_signed(ahead_us).cast_signed() - boot_us().cast_signed());
-    CLUSTER_OFFSET_US.store(beyond_us.unwrap_or(UNKNOWN_OFFSET), Ordering::Relaxed);
+    CLUSTER_OFFSET_US.store(offset_us.unwrap_or(UNKNOWN_OFFSET), Ordering::Relaxed);
 }
 
 /// Returns the ID of the machine's current boot, which distinguishes a process restart from a reboot.

@@ -184,11 +184,11 @@ fn targets(schema: &Schema, path: &[String], value: &Value, layer: &Layer, fault
     };
     for (at, table) in (1..).zip(tables) {
         for (key, value) in table.as_table().into_iter().flatten() {
-            let place = format!("{}[{at}].{}", format_key(path), format_key(std::slice::from_ref(key)));
+            let full_key = format!("{}[{at}].{}", format_key(path), format_key(std::slice::from_ref(key)));
             match schema.child(key) {
-                None => faults.push(Fault { key: place, ..unknown_key(schema, std::slice::from_ref(key), layer) }),
+                None => faults.push(Fault { key: full_key, ..unknown_key(schema, std::slice::from_ref(key), layer) }),
                 Some(Schema::Leaf(default)) if !value.same_type(default) => {
-                    faults.push(Fault::new(layer, place, type_mismatch(default, value)));
+                    faults.push(Fault::new(layer, full_key, type_mismatch(default, value)));
                 }
                 Some(_) => {}
             }
@@ -237,22 +237,22 @@ fn is_service_link(name: &str, value: Option<&str>) -> bool {
 
 /// Reads settings from the environment.
 ///
-/// `below` contains the settings of the lower layers. They determine the user-chosen names, and which variables are
-/// referenced as secrets.
+/// `lower_layers` contains the settings of the lower layers. They determine the user-chosen names, and which variables
+/// are referenced as secrets.
 pub(super) fn environment(
     variables: &[(OsString, OsString)],
-    below: &[Setting],
+    lower_layers: &[Setting],
     schema: &Schema,
     faults: &mut Vec<Fault>,
 ) -> Vec<Setting> {
     let secrets: BTreeSet<&str> =
-        below.iter().filter_map(|setting| setting.value.as_str()?.strip_prefix("env:")).collect();
+        lower_layers.iter().filter_map(|setting| setting.value.as_str()?.strip_prefix("env:")).collect();
     let ours = variables.iter().filter_map(|(name, value)| Some((name.to_str()?, value)));
     let ours = ours.filter(|(name, _)| name.starts_with("TOKLIGENCE_") && !RESERVED.contains(name));
     let ours: Vec<_> = ours.filter(|(name, _)| !secrets.contains(name)).collect();
     // With thousands of pools, generating every name would take hundreds of megabytes.
-    let names = variable_names(below, schema, &|word| ours.iter().any(|(name, _)| name.contains(word)));
-    let all_names = LazyCell::new(|| variable_names(below, schema, &|_| true));
+    let names = variable_names(lower_layers, schema, &|word| ours.iter().any(|(name, _)| name.contains(word)));
+    let all_names = LazyCell::new(|| variable_names(lower_layers, schema, &|_| true));
     let mut settings: Vec<Setting> = Vec::new();
     for (name, value) in ours {
         if !names.contains_key(name) && is_service_link(name, value.to_str()) {
@@ -324,12 +324,12 @@ fn variable(
 ///
 /// Pools and other user-named tables are included only if their part of the variable name satisfies `is_named`.
 fn variable_names(
-    below: &[Setting],
+    lower_layers: &[Setting],
     schema: &Schema,
     is_named: &dyn Fn(&str) -> bool,
 ) -> BTreeMap<String, BTreeSet<Vec<String>>> {
     let free = |table: &[String]| -> Vec<String> {
-        let names = below.iter().filter(|setting| setting.path.starts_with(table)).filter_map(|setting| {
+        let names = lower_layers.iter().filter(|setting| setting.path.starts_with(table)).filter_map(|setting| {
             let name = setting.path.get(table.len())?;
             let free = table.first().is_some_and(|first| first == "aliases" || first == "secrets")
                 || setting.path.len() > table.len() + 1
@@ -346,8 +346,8 @@ fn variable_names(
         leaves.push(["provider", "local", EVERY_POOL, key].map(str::to_owned).to_vec());
     }
     leaves.push(legacy_keys::MODELS.map(str::to_owned).to_vec());
-    for ([section, key], today) in legacy_keys::KEYS {
-        let path: Vec<String> = today.iter().map(|&word| word.to_owned()).collect();
+    for ([section, key], current_path) in legacy_keys::KEYS {
+        let path: Vec<String> = current_path.iter().map(|&word| word.to_owned()).collect();
         for join in ["__", "_"] {
             let name = [section, key].map(to_env_case).join(join);
             names.entry(format!("TOKLIGENCE_{name}")).or_default().insert(path.clone());

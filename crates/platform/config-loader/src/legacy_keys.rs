@@ -13,10 +13,10 @@ pub(super) const MODELS: [&str; 3] = ["provider", "local", "models"];
 
 /// Moves the values of legacy keys to their current paths, unless the current key is already set.
 pub(super) fn migrate(file: &mut Table) {
-    for ([section, key], today) in KEYS {
+    for ([section, key], current_path) in KEYS {
         let Some(table) = file.get_mut(section).and_then(Value::as_table_mut) else { continue };
         let Some(value) = table.remove(key) else { continue };
-        let (last, sections) = today.split_last().expect("a key has a name");
+        let (last, sections) = current_path.split_last().expect("a key has a name");
         let mut at = &mut *file;
         for section in sections {
             let below = at.entry(*section).or_insert_with(|| Value::Table(Table::new()));
@@ -28,8 +28,8 @@ pub(super) fn migrate(file: &mut Table) {
 }
 
 /// Parses model names from a comma-separated string or an array.
-pub(super) fn models(said: &Value) -> Option<Vec<String>> {
-    match said {
+pub(super) fn models(value: &Value) -> Option<Vec<String>> {
+    match value {
         Value::String(text) => {
             Some(text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect())
         }

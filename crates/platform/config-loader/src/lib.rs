@@ -252,12 +252,12 @@ pub fn load_with_origin(
     let (mut config, origin) = merge(settings);
     faults.extend(prepare(&mut config, &origin).err());
     switch_marketplace(&mut config, &origin);
-    let says_dialect = |label: &str| {
+    let has_explicit_dialect = |label: &str| {
         let key = ["provider", "local", label, "dialect"].map(str::to_owned);
         origin.contains_key(&format_key(&key))
     };
     let has_variable = |name: &str| sources.environment.iter().any(|(known, value)| known == name && !value.is_empty());
-    config.api.provider.local.infer_vendors(says_dialect, has_variable);
+    config.api.provider.local.infer_vendors(has_explicit_dialect, has_variable);
     config.api.apply_cloud_variables(CloudVariables::from_env(&sources.environment));
     for problem in config.raft.validate().into_iter().chain(config.api.validate()).chain(node_problems(&config)) {
         faults.push(Fault::new(&source_layer(&origin, &problem.key), problem.key, problem.message));
@@ -278,7 +278,7 @@ fn allow_secret_commands(value: &Value) {
 
 /// Resolves the marketplace switches. The highest layer wins. Within a layer, `provider.marketplace.enabled` wins.
 fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
-    let height = |key: &str| match origin.get(key) {
+    let precedence = |key: &str| match origin.get(key) {
         None | Some(Layer::Default) => 0,
         Some(Layer::File(_)) => 1,
         Some(Layer::Variable(_)) => 2,
@@ -293,8 +293,8 @@ fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
         ("marketplace.marketplace_enabled", short.marketplace_enabled && has_account),
     ];
     // `max_by_key` returns the last maximum, so reverse the order to get the first.
-    let said = switches.into_iter().rev().max_by_key(|(key, _)| height(key));
-    market.enabled = said.is_some_and(|(_, is_on)| is_on);
+    let winner = switches.into_iter().rev().max_by_key(|(key, _)| precedence(key));
+    market.enabled = winner.is_some_and(|(_, is_on)| is_on);
     market.sells = short.enable_provider;
 }
 
@@ -324,24 +324,24 @@ pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), 
         }
         Some(file) => file.to_owned(),
     };
-    let wrong = |why: String| Fault::new(&Layer::File(path.clone()), "", why);
+    let file_fault = |message: String| Fault::new(&Layer::File(path.clone()), "", message);
     let bytes = std::fs::read(&path).map_err(|cause| {
         let advice = if config.is_none() { "; use --config to specify the configuration file" } else { "" };
-        wrong(format!("failed to read the file: {cause}{advice}"))
+        file_fault(format!("failed to read the file: {cause}{advice}"))
     })?;
     let text = String::from_utf8(bytes).map_err(|error| {
         let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        Fault { line: Some(line), ..wrong("the file is not valid UTF-8; save it with UTF-8 encoding".to_owned()) }
+        Fault { line: Some(line), ..file_fault("the file is not valid UTF-8; save it with UTF-8 encoding".to_owned()) }
     })?;
     Ok((path, text))
 }
 
 /// Returns the path of the configuration file in a directory, falling back to the legacy `gateway.ini`.
 fn config_path(folder: &Path) -> PathBuf {
-    let today = folder.join("gateway.toml");
+    let toml_path = folder.join("gateway.toml");
     let first = folder.join("gateway.ini");
-    if !today.exists() && first.exists() { first } else { today }
+    if !toml_path.exists() && first.exists() { first } else { toml_path }
 }
 
 /// Checks that a setting can be deserialized.
@@ -354,8 +354,8 @@ fn validate_setting(setting: &Setting) -> Result<(), Fault> {
             for (key, value) in table.as_table().into_iter().flatten() {
                 let only = Value::Array(vec![Value::Table(Table::from_iter([(key.clone(), value.clone())]))]);
                 let alone = Setting { value: only, ..setting.clone() };
-                let place = format!("{}[{at}].{}", format_key(&setting.path), format_key(std::slice::from_ref(key)));
-                try_deserialize(&alone).map_err(|message| Fault::new(&setting.layer, place, message))?;
+                let full_key = format!("{}[{at}].{}", format_key(&setting.path), format_key(std::slice::from_ref(key)));
+                try_deserialize(&alone).map_err(|message| Fault::new(&setting.layer, full_key, message))?;
             }
         }
     }

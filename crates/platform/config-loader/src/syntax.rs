@@ -1,18 +1,18 @@
 //! Suggests fixes for common TOML syntax mistakes.
 
 /// Returns a suggested fix for an invalid line, if the mistake is recognized.
-pub(super) fn suggest_fix(line: &str, said: &str) -> Option<String> {
+pub(super) fn suggest_fix(line: &str, parser_message: &str) -> Option<String> {
     let line = line.trim();
     if line.contains(['“', '”', '„', '‘', '’']) {
         return Some("use straight quotes (\"...\") instead of curly quotes".to_owned());
     }
-    if said.contains("escape") && line.contains('\\') {
+    if parser_message.contains("escape") && line.contains('\\') {
         return Some("put a path that contains `\\` in single quotes ('...')".to_owned());
     }
-    if said.contains("duplicate key") {
+    if parser_message.contains("duplicate key") {
         return Some("the key is defined twice, so remove one definition".to_owned());
     }
-    if !said.contains("unquoted key") {
+    if !parser_message.contains("unquoted key") {
         return None;
     }
     if let Some(table) = line.strip_prefix('[').and_then(|line| line.split(']').next()) {

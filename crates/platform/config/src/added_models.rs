@@ -84,10 +84,10 @@ impl Config {
                 }
             }
         }
-        let says_dialect =
+        let has_explicit_dialect =
             |label: &str| added.models.get(label).is_none_or(|model| model.fields.contains_key("dialect"));
         let has_variable = |name: &str| Secret::new(format!("env:{name}")).reveal().is_ok();
-        served.provider.local.infer_vendors(says_dialect, has_variable);
+        served.provider.local.infer_vendors(has_explicit_dialect, has_variable);
         for (alias, to) in &added.aliases {
             if !self.aliases.contains_key(alias) || to.over_file {
                 served.aliases.insert(alias.clone(), to.model.clone());
@@ -188,11 +188,11 @@ impl Pool {
         };
         // Omit values that are derived from a cloud's region, so that they follow changes of the region.
         let pairs = self.configured_targets(label).into_iter().zip(self.targets(label));
-        let said = |(written, whole): (Target, Target)| match written.auth {
-            Auth::Key => Target { region: written.region, ..whole },
+        let as_entered = |(written, completed): (Target, Target)| match written.auth {
+            Auth::Key => Target { region: written.region, ..completed },
             _ => written,
         };
-        pairs.map(said).map(|target| shown(&target)).collect()
+        pairs.map(as_entered).map(|target| shown(&target)).collect()
     }
 }
 

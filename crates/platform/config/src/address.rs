@@ -12,11 +12,11 @@ pub(super) fn base_url(dialect: Dialect, address: &str) -> String {
     let Ok(mut url) = Url::parse(address) else { return address.to_owned() };
     let path = url.path().trim_end_matches('/');
     let endpoints = dialect.vendor().map_or(&[][..], |vendor| vendor.endpoints);
-    let above = |endpoint: &&str| {
-        let (above, behind) = path.split_once(endpoint)?;
-        (behind.is_empty() || endpoint.ends_with('/')).then_some(above)
+    let base_path = |endpoint: &&str| {
+        let (base_path, suffix) = path.split_once(endpoint)?;
+        (suffix.is_empty() || endpoint.ends_with('/')).then_some(base_path)
     };
-    let base = endpoints.iter().find_map(above).unwrap_or(path);
+    let base = endpoints.iter().find_map(base_path).unwrap_or(path);
     let mut hosts = Family::ALL.into_iter().map(|family| family.vendor().host);
     let version = hosts.find(|(host, _)| base.is_empty() && url.host_str() == Some(host));
     let base = version.map_or(base, |(_, version)| version).to_owned();
@@ -57,8 +57,8 @@ pub(super) fn encode_password(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else { return address.to_owned() };
     let next = format!(",{scheme}://");
     if rest.contains(&next) {
-        let each = rest.split(&next).map(|rest| encode_password(&format!("{scheme}://{rest}")));
-        return each.collect::<Vec<_>>().join(",");
+        let encoded_urls = rest.split(&next).map(|rest| encode_password(&format!("{scheme}://{rest}")));
+        return encoded_urls.collect::<Vec<_>>().join(",");
     }
     if is_well_formed(&keep_first_host(address)) {
         return address.to_owned();
@@ -66,16 +66,16 @@ pub(super) fn encode_password(address: &str) -> String {
     // The password ends at the first `@` that is followed only by a valid host, path and query.
     let end = rest.match_indices('@').map(|(at, _)| at).find(|at| is_host_and_path(&rest[at + 1..]));
     let Some((user, password)) = end.and_then(|end| rest[..end].split_once(':')) else { return address.to_owned() };
-    let place = &rest[user.len() + password.len() + 2..];
-    let mut whole = format!("{scheme}://{user}:");
+    let after_password = &rest[user.len() + password.len() + 2..];
+    let mut encoded = format!("{scheme}://{user}:");
     for byte in password.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            whole.push(char::from(byte));
+            encoded.push(char::from(byte));
         } else {
-            write!(whole, "%{byte:02X}").expect("a string takes everything");
+            write!(encoded, "%{byte:02X}").expect("a string takes everything");
         }
     }
-    whole + "@" + place
+    encoded + "@" + after_password
 }
 
 /// Returns the address with all hosts after the first removed.
@@ -95,7 +95,7 @@ fn is_well_formed(address: &str) -> bool {
 
 /// Returns whether a string starts with `KEY=VALUE`, as opposed to being the end of a password.
 fn is_query(text: &str) -> bool {
-    text.split('@').next().is_some_and(|said| said.contains('='))
+    text.split('@').next().is_some_and(|before_at| before_at.contains('='))
 }
 
 /// Returns whether a string has the form `HOST:PORT/NAME?KEY=VALUE`, in which only the host is required.

@@ -29,12 +29,12 @@ impl AwsProfile {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    fn merge_sections(&mut self, text: &str, is_meant: impl Fn(&[&str]) -> bool) {
+    fn merge_sections(&mut self, text: &str, is_wanted: impl Fn(&[&str]) -> bool) {
         let mut is_within = false;
         let mut is_nested = false;
         for line in text.lines() {
             if let Some((head, _)) = line.trim().strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-                (is_within, is_nested) = (is_meant(&head.split_whitespace().collect::<Vec<_>>()), false);
+                (is_within, is_nested) = (is_wanted(&head.split_whitespace().collect::<Vec<_>>()), false);
             } else if let Some((key, value)) = line.split_once('=').filter(|_| is_within)
                 // Indented lines below a key without a value are settings for a single service.
                 && !(is_nested && line.starts_with([' ', '\t']))
@@ -48,6 +48,6 @@ impl AwsProfile {
 
 /// Returns the AWS region from the environment, or otherwise from the profile.
 pub(super) fn region(variables: &CloudVariables) -> Option<String> {
-    let of_profile = || Some(AwsProfile::read(variables, None)?.get("region")?.to_owned());
-    variables.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).map(str::to_owned).or_else(of_profile)
+    let from_profile = || Some(AwsProfile::read(variables, None)?.get("region")?.to_owned());
+    variables.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).map(str::to_owned).or_else(from_profile)
 }

@@ -59,10 +59,10 @@ impl Batches {
                 problem(key, "must be greater than 0".to_owned());
             }
         }
-        let place = ["http://", "https://"].iter().find_map(|scheme| self.s3_url.strip_prefix(scheme));
+        let host_and_path = ["http://", "https://"].iter().find_map(|scheme| self.s3_url.strip_prefix(scheme));
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._/".contains(letter);
-        let is_address = place.is_some_and(|place| {
-            let (host, path) = place.split_once('/').unwrap_or((place, ""));
+        let is_address = host_and_path.is_some_and(|host_and_path| {
+            let (host, path) = host_and_path.split_once('/').unwrap_or((host_and_path, ""));
             !host.is_empty() && !host.contains(['@', '?', '#']) && path.chars().all(is_plain)
         });
         if !self.s3_url.is_empty() && !is_address {

@@ -63,8 +63,8 @@ impl Calendar {
             }
             Retry::At(_) | Retry::OnRelease | Retry::Never(_) | Retry::Ended => return None,
         };
-        let begins = first.to_zoned(self.zone.clone()).ok()?;
-        Duration::try_from(begins.timestamp().duration_since(now.timestamp())).ok()
+        let start = first.to_zoned(self.zone.clone()).ok()?;
+        Duration::try_from(start.timestamp().duration_since(now.timestamp())).ok()
     }
 
     /// Returns the date in this time zone at a time of the wall clock.

@@ -169,8 +169,8 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
         require_positive("http", name, value, found);
     }
     for origin in &http.allowed_origins {
-        let is_one = Url::parse(origin).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
-        if origin != "*" && !is_one {
+        let is_valid = Url::parse(origin).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
+        if origin != "*" && !is_valid {
             let problem = format!(
                 "`{origin}` is not a valid origin; use `*` or a scheme and host, e.g. https://chat.example.org"
             );
@@ -192,8 +192,8 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
 }
 
 fn identity(identity: &Identity, found: &mut Vec<Problem>) {
-    let mut url = |key: &str, url: &Secret, is_one: fn(&str) -> bool, problem: &str| match url.reveal_address() {
-        Ok(url) if url.is_empty() || is_one(&url) => {}
+    let mut url = |key: &str, url: &Secret, is_valid: fn(&str) -> bool, problem: &str| match url.reveal_address() {
+        Ok(url) if url.is_empty() || is_valid(&url) => {}
         Ok(_) => found.push(Problem::new(format!("identity.{key}"), problem)),
         Err(error) => found.push(Problem::new(format!("identity.{key}"), error.to_string())),
     };
@@ -286,7 +286,7 @@ fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
             problem("upstream_model", message);
         }
         rates(&target.rates(), &mut problem);
-        if target.own_pool(label).is_some_and(|own| config.provider.local.pools.contains_key(&own)) {
+        if target.own_pool(label).is_some_and(|target_pool| config.provider.local.pools.contains_key(&target_pool)) {
             problem(
                 "name",
                 format!(
@@ -324,8 +324,8 @@ fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
         problem("base_url", found);
     }
     match target.api_key.reveal() {
-        _ if let Some(right) = target.api_key.suggested_reference() => {
-            problem("api_key", format!("uses an unsupported syntax; write `{right}` instead"))
+        _ if let Some(suggestion) = target.api_key.suggested_reference() => {
+            problem("api_key", format!("uses an unsupported syntax; write `{suggestion}` instead"))
         }
         Ok(key) if HeaderValue::try_from(&key).is_ok() => {}
         Ok(_) => problem(

@@ -101,7 +101,7 @@ impl Target {
             // `google/gemini-..`.
             Dialect::Openai if model.contains("claude") => Dialect::Anthropic,
             Dialect::Openai if self.auth == Auth::Google && model.starts_with("gemini") => Dialect::Gemini,
-            said => said,
+            configured => configured,
         };
         if self.base_url.is_empty() {
             self.base_url = self.own_host().map(|host| format!("https://{host}")).unwrap_or_default();
@@ -158,11 +158,11 @@ impl LocationFields<'_> {
             variables.endpoint(self.auth).unwrap_or_default().clone_into(self.base_url);
         }
         let url = Url::parse(self.base_url).ok();
-        let host_says_region = url.as_ref().and_then(Url::host_str).and_then(parse_cloud_host).is_some();
+        let host_has_region = url.as_ref().and_then(Url::host_str).and_then(parse_cloud_host).is_some();
         if self.auth == Auth::Google {
             set(self.project, &["GOOGLE_CLOUD_PROJECT", "GCLOUD_PROJECT", "ANTHROPIC_VERTEX_PROJECT_ID"]);
         }
-        if self.region.is_empty() && !host_says_region {
+        if self.region.is_empty() && !host_has_region {
             *self.region = match self.auth {
                 Auth::Google => {
                     variables.first(&["GOOGLE_CLOUD_LOCATION", "CLOUD_ML_REGION"]).unwrap_or("global").to_owned()
@@ -177,12 +177,16 @@ impl LocationFields<'_> {
 impl Pool {
     /// Fills in the unset settings of the pool's targets from the cloud environment variables.
     pub(super) fn fill(&mut self, label: &str, variables: &CloudVariables) {
-        let spoken: Vec<_> = self.targets(label).iter().map(|target| target.dialect == Dialect::Anthropic).collect();
+        let uses_anthropic: Vec<_> =
+            self.targets(label).iter().map(|target| target.dialect == Dialect::Anthropic).collect();
         let Self { auth, base_url, region, project, resource, targets, .. } = self;
         if targets.is_empty() {
-            LocationFields { auth: *auth, is_claude: spoken[0], base_url, region, project, resource }.fill(variables);
+            LocationFields { auth: *auth, is_claude: uses_anthropic[0], base_url, region, project, resource }
+                .fill(variables);
         }
-        for (Target { auth, base_url, region, project, resource, .. }, is_claude) in targets.iter_mut().zip(spoken) {
+        for (Target { auth, base_url, region, project, resource, .. }, is_claude) in
+            targets.iter_mut().zip(uses_anthropic)
+        {
             LocationFields { auth: *auth, is_claude, base_url, region, project, resource }.fill(variables);
         }
     }

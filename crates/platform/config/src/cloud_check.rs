@@ -11,7 +11,7 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
     let (at, region_of_host) = parse_cloud_host(&host).unwrap_or((*auth, ""));
     let mut found = Vec::new();
     let mut wrong =
-        |is_so: bool, key: &'static str, problem: &str| found.extend(is_so.then(|| (key, problem.to_owned())));
+        |condition: bool, key: &'static str, problem: &str| found.extend(condition.then(|| (key, problem.to_owned())));
 
     if *auth == Auth::Aws {
         wrong(

@@ -44,8 +44,8 @@ impl Cipher {
     }
 
     /// Decrypts a string. Returns `None` unless the string was encrypted with this key.
-    pub fn decrypt(&self, sealed: &str) -> Option<String> {
-        decrypt_with_key(&self.0, "", &hex::decode(sealed).ok()?).and_then(|text| String::from_utf8(text).ok())
+    pub fn decrypt(&self, ciphertext: &str) -> Option<String> {
+        decrypt_with_key(&self.0, "", &hex::decode(ciphertext).ok()?).and_then(|text| String::from_utf8(text).ok())
     }
 }
 
@@ -100,29 +100,29 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC)
 }
 
-/// Encrypts bytes and binds them to `place`, so that they cannot be decrypted for another place. Without a key, returns
-/// the bytes unchanged.
-pub fn encrypt(place: &str, bytes: &[u8]) -> Vec<u8> {
+/// Encrypts bytes and binds them to `context`, so that they cannot be decrypted in another context. Without a key,
+/// returns the bytes unchanged.
+pub fn encrypt(context: &str, bytes: &[u8]) -> Vec<u8> {
     match KEYS.get().and_then(|keys| keys.first()) {
-        Some(key) => encrypt_with_key(key, MAGIC, place, bytes),
+        Some(key) => encrypt_with_key(key, MAGIC, context, bytes),
         None => bytes.to_vec(),
     }
 }
 
-/// Decrypts bytes that were encrypted for `place`. Unencrypted bytes are returned unchanged.
+/// Decrypts bytes that were encrypted for `context`. Unencrypted bytes are returned unchanged.
 ///
 /// # Errors
 /// Returns an error if none of this process's keys can decrypt the bytes.
-pub fn decrypt(place: &str, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
-    let Some(sealed) = bytes.strip_prefix(MAGIC) else { return Ok(bytes) };
-    KEYS.get().into_iter().flatten().find_map(|key| decrypt_with_key(key, place, sealed)).ok_or(DecryptError)
+pub fn decrypt(context: &str, bytes: Vec<u8>) -> Result<Vec<u8>, DecryptError> {
+    let Some(ciphertext) = bytes.strip_prefix(MAGIC) else { return Ok(bytes) };
+    KEYS.get().into_iter().flatten().find_map(|key| decrypt_with_key(key, context, ciphertext)).ok_or(DecryptError)
 }
 
 /// Encrypts a file's content with a user's passphrase.
 pub fn encrypt_with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT_LEN] = random();
-    let mark = [PASSPHRASE_MAGIC, &salt].concat();
-    encrypt_with_key(&derive_key(passphrase, &salt), &mark, "", bytes)
+    let magic = [PASSPHRASE_MAGIC, &salt].concat();
+    encrypt_with_key(&derive_key(passphrase, &salt), &magic, "", bytes)
 }
 
 /// Decrypts content that was encrypted with a passphrase. Other content is returned unchanged.
@@ -130,13 +130,14 @@ pub fn encrypt_with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
 /// # Errors
 /// Returns an error if the passphrase is missing or incorrect.
 pub fn decrypt_with_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, PassphraseError> {
-    let Some((salt, sealed)) = bytes.strip_prefix(PASSPHRASE_MAGIC).and_then(|rest| rest.split_at_checked(SALT_LEN))
+    let Some((salt, ciphertext)) =
+        bytes.strip_prefix(PASSPHRASE_MAGIC).and_then(|rest| rest.split_at_checked(SALT_LEN))
     else {
         return Ok(bytes);
     };
     let passphrase = passphrase.ok_or(PassphraseError::Missing)?;
-    let opened = decrypt_with_key(&derive_key(passphrase, salt), "", sealed);
-    opened.ok_or(PassphraseError::Incorrect)
+    let decrypted = decrypt_with_key(&derive_key(passphrase, salt), "", ciphertext);
+    decrypted.ok_or(PassphraseError::Incorrect)
 }
 
 fn derive_key(passphrase: &str, salt: &[u8]) -> LessSafeKey {
@@ -151,20 +152,23 @@ fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-fn encrypt_with_key(key: &LessSafeKey, mark: &[u8], place: &str, bytes: &[u8]) -> Vec<u8> {
+fn encrypt_with_key(key: &LessSafeKey, magic: &[u8], context: &str, bytes: &[u8]) -> Vec<u8> {
     let nonce: [u8; NONCE_LEN] = random();
-    let mut sealed = bytes.to_vec();
-    let done =
-        key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place.as_bytes()), &mut sealed);
+    let mut ciphertext = bytes.to_vec();
+    let done = key.seal_in_place_append_tag(
+        Nonce::assume_unique_for_key(nonce),
+        Aad::from(context.as_bytes()),
+        &mut ciphertext,
+    );
     done.expect("no text is too long to be sealed");
-    [mark, &nonce, &sealed].concat()
+    [magic, &nonce, &ciphertext].concat()
 }
 
-fn decrypt_with_key(key: &LessSafeKey, place: &str, sealed: &[u8]) -> Option<Vec<u8>> {
-    let (nonce, rest) = sealed.split_at_checked(NONCE_LEN)?;
+fn decrypt_with_key(key: &LessSafeKey, context: &str, ciphertext: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, rest) = ciphertext.split_at_checked(NONCE_LEN)?;
     let mut rest = rest.to_vec();
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-    let length = key.open_in_place(nonce, Aad::from(place.as_bytes()), &mut rest).ok()?.len();
+    let length = key.open_in_place(nonce, Aad::from(context.as_bytes()), &mut rest).ok()?.len();
     rest.truncate(length);
     Some(rest)
 }

@@ -124,41 +124,44 @@ impl Default for Issuer {
 pub(super) fn check(issuers: &BTreeMap<String, Issuer>, found: &mut Vec<Problem>) {
     let is_address = |text: &str| Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https"));
     for (name, issuer) in issuers {
-        let mut wrong = |key: &str, problem: &str| found.push(Problem::new(format!("issuers.{name}.{key}"), problem));
+        let mut report = |key: &str, problem: &str| found.push(Problem::new(format!("issuers.{name}.{key}"), problem));
         if issuer.issuer != KUBERNETES && !is_address(&issuer.issuer) {
-            wrong("issuer", "must be \"kubernetes\" or the issuer URL from the `iss` claim of its tokens");
+            report("issuer", "must be \"kubernetes\" or the issuer URL from the `iss` claim of its tokens");
         }
         if Url::parse(&issuer.issuer)
             .is_ok_and(|url| url.scheme() == "http" && !is_loopback(url.host_str().unwrap_or_default()))
         {
-            wrong(
+            report(
                 "issuer",
                 "must start with https://, because without TLS an attacker could replace the signing keys and sign in \
                  as any user",
             );
         }
         if issuer.audiences.is_empty() && issuer.client_id.is_empty() {
-            wrong("audiences", "must list the accepted token audiences, unless `client_id` is set for single sign-on");
+            report("audiences", "must list the accepted token audiences, unless `client_id` is set for single sign-on");
         }
         if !issuer.address.is_empty() && !is_address(&issuer.address) {
-            wrong("address", "must be the gateway's public URL, e.g. https://gateway.example.com");
+            report("address", "must be the gateway's public URL, e.g. https://gateway.example.com");
         }
         if issuer.subject.is_empty() {
-            wrong("subject", "must be the name of a claim, e.g. sub");
+            report("subject", "must be the name of a claim, e.g. sub");
         }
         for (claim, values) in &issuer.required_claims {
             let is_valid = |value: &String| !value.is_empty() && value.matches('*').count() <= 1;
             if values.patterns().is_empty() || !values.patterns().iter().all(is_valid) {
-                wrong("required_claims", &format!("`{claim}` must list at least one value, each with at most one `*`"));
+                report(
+                    "required_claims",
+                    &format!("`{claim}` must list at least one value, each with at most one `*`"),
+                );
             }
         }
         if issuer.sign_in_hours == 0 {
-            wrong("sign_in_hours", "must be at least 1");
+            report("sign_in_hours", "must be at least 1");
         }
         let unknown = |role: &&String| !ROLES.contains(&role.as_str());
         if let Some(role) = issuer.roles.values().find(unknown) {
             let names = ROLES.join(", ");
-            wrong("roles", &format!("`{role}` is not a valid role; valid roles are {names}"));
+            report("roles", &format!("`{role}` is not a valid role; valid roles are {names}"));
         }
     }
 }
@@ -172,6 +175,6 @@ fn is_loopback(host: &str) -> bool {
 pub fn request_base_url(headers: &HeaderMap, authority: Option<&str>) -> String {
     let text = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim);
     let host = text("x-forwarded-host").or_else(|| text("host")).or(authority).unwrap_or("localhost");
-    let is_here = is_loopback(host.rsplit_once(':').map_or(host, |(name, _)| name));
-    format!("{}://{host}", text("x-forwarded-proto").unwrap_or(if is_here { "http" } else { "https" }))
+    let is_local = is_loopback(host.rsplit_once(':').map_or(host, |(name, _)| name));
+    format!("{}://{host}", text("x-forwarded-proto").unwrap_or(if is_local { "http" } else { "https" }))
 }

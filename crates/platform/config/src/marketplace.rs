@@ -188,10 +188,15 @@ impl Publication {
 impl Marketplace {
     /// Returns whether a supplier in this region can serve requests. A supplier without a region counts as `anywhere`.
     pub fn allows_region(&self, region: &str) -> bool {
-        let is = |one: &str| one.trim().eq_ignore_ascii_case(region.trim());
+        let is_same_region = |one: &str| one.trim().eq_ignore_ascii_case(region.trim());
         match &self.supplier_regions[..] {
-            [] => is(&self.region) || self.region.trim().is_empty() || is("") || is("anywhere"),
-            named => named.iter().any(|one| one == "*" || is(one)),
+            [] => {
+                is_same_region(&self.region)
+                    || self.region.trim().is_empty()
+                    || is_same_region("")
+                    || is_same_region("anywhere")
+            }
+            named => named.iter().any(|one| one == "*" || is_same_region(one)),
         }
     }
 

@@ -12,18 +12,23 @@ const UNSUPPORTED_PARAMS: [&str; 3] = ["target_session_attrs", "load_balance_hos
 /// Returns the connection options for each host in a URL, or `None` if the URL is invalid.
 pub fn postgres_hosts(address: &str) -> Option<Vec<PgConnectOptions>> {
     let (scheme, rest) = address.split_once("://")?;
-    let (place, behind) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let (path, query) = behind.split_once('?').unwrap_or((behind, ""));
-    let kept =
+    let (authority, path_and_query) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
+    let params =
         query.split('&').filter(|pair| !UNSUPPORTED_PARAMS.contains(&pair.split('=').next().unwrap_or_default()));
-    let kept: Vec<&str> = kept.filter(|pair| !pair.is_empty()).collect();
-    let query = if kept.is_empty() { String::new() } else { format!("?{}", kept.join("&")) };
-    let (who, hosts) = place.rsplit_once('@').map_or((String::new(), place), |(who, hosts)| (format!("{who}@"), hosts));
-    let each = hosts.split(',').map(|host| PgConnectOptions::from_str(&format!("{scheme}://{who}{host}{path}{query}")));
-    let each: Vec<_> = each.collect::<Result<_, _>>().ok()?;
+    let params: Vec<&str> = params.filter(|pair| !pair.is_empty()).collect();
+    let query = if params.is_empty() { String::new() } else { format!("?{}", params.join("&")) };
+    let (credentials, hosts) = authority
+        .rsplit_once('@')
+        .map_or((String::new(), authority), |(credentials, hosts)| (format!("{credentials}@"), hosts));
+    let host_options = hosts
+        .split(',')
+        .map(|host| PgConnectOptions::from_str(&format!("{scheme}://{credentials}{host}{path}{query}")));
+    let host_options: Vec<_> = host_options.collect::<Result<_, _>>().ok()?;
     // sqlx would resolve a list of hosts in the query string as a single host name.
     let is_one = |options: &PgConnectOptions| !options.get_host().contains(',') && !options.get_host().is_empty();
-    (each.iter().all(is_one) && (each.len() == 1 || hosts.split(',').all(|host| !host.is_empty()))).then_some(each)
+    (host_options.iter().all(is_one) && (host_options.len() == 1 || hosts.split(',').all(|host| !host.is_empty())))
+        .then_some(host_options)
 }
 
 #[cfg(test)]

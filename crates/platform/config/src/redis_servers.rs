@@ -43,17 +43,18 @@ impl TlsFiles {
     /// Extracts the TLS file paths from a URL. Other parameters are allowed, except for any that would disable
     /// certificate verification.
     fn from_url(url: &Url) -> Option<Self> {
-        let named = |key: &str| url.query_pairs().find(|(name, _)| name == key).map(|(_, value)| value.into_owned());
-        if named("ssl_cert_reqs").is_some_and(|checked| checked != "required") {
+        let parameter =
+            |key: &str| url.query_pairs().find(|(name, _)| name == key).map(|(_, value)| value.into_owned());
+        if parameter("ssl_cert_reqs").is_some_and(|requirement| requirement != "required") {
             return None;
         }
-        let path = |key: &str| named(key).map(PathBuf::from);
-        let own = match (path("ssl_certfile"), path("ssl_keyfile")) {
+        let path = |key: &str| parameter(key).map(PathBuf::from);
+        let client_identity = match (path("ssl_certfile"), path("ssl_keyfile")) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
             _ => return None,
         };
-        Some(Self { authority: path("ssl_ca_certs"), own })
+        Some(Self { authority: path("ssl_ca_certs"), own: client_identity })
     }
 
     /// Reads the current content of the files, which can be renewed while the node is running.
@@ -64,11 +65,11 @@ impl TlsFiles {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", path.display())))
         };
-        let own = self.own.as_ref().map(|(certificate, key)| {
+        let client_identity = self.own.as_ref().map(|(certificate, key)| {
             io::Result::Ok(ClientTlsConfig { client_cert: read(certificate)?, client_key: read(key)? })
         });
-        let authority = self.authority.as_deref().map(read);
-        Ok(TlsCertificates { client_tls: own.transpose()?, root_cert: authority.transpose()? })
+        let ca_certificate = self.authority.as_deref().map(read);
+        Ok(TlsCertificates { client_tls: client_identity.transpose()?, root_cert: ca_certificate.transpose()? })
     }
 }
 
@@ -84,18 +85,19 @@ impl RedisServers {
         let mut tls = None;
         for one in address.split(&format!(",{scheme}://")) {
             let rest = one.strip_prefix(scheme).and_then(|rest| rest.strip_prefix("://")).unwrap_or(one);
-            let (place, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-            let (who, hosts) = place.rsplit_once('@').map_or((None, place), |(who, hosts)| (Some(who), hosts));
+            let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+            let (credentials, hosts) =
+                authority.rsplit_once('@').map_or((None, authority), |(credentials, hosts)| (Some(credentials), hosts));
             // The user and password of the first URL apply to all servers.
-            let who = *common.get_or_insert(who.unwrap_or_default());
+            let credentials = *common.get_or_insert(credentials.unwrap_or_default());
             let path = Url::parse(&format!("redis://host{path}")).ok()?;
             if is_tls {
                 tls = Some(TlsFiles::from_url(&path)?);
             }
-            let further = path.query_pairs().filter(|(key, _)| HOST_KEYS.contains(&&**key));
-            let further: Vec<String> = further.map(|(_, host)| host.into_owned()).collect();
-            for host in hosts.split(',').chain(further.iter().map(String::as_str)) {
-                let mut url = Url::parse(&format!("{plain}://{who}@{host}")).ok()?;
+            let extra_hosts = path.query_pairs().filter(|(key, _)| HOST_KEYS.contains(&&**key));
+            let extra_hosts: Vec<String> = extra_hosts.map(|(_, host)| host.into_owned()).collect();
+            for host in hosts.split(',').chain(extra_hosts.iter().map(String::as_str)) {
+                let mut url = Url::parse(&format!("{plain}://{credentials}@{host}")).ok()?;
                 url.set_path(path.path());
                 url.set_query(path.query());
                 known.push(url.into_connection_info().ok()?);

@@ -150,8 +150,11 @@ impl Location {
 
 /// Returns the area that contains a region. The name of an area maps to itself.
 fn area_for_region(region: &str) -> Option<&'static str> {
-    let is = |known: &str| known == region || known.ends_with('-') && region.starts_with(known);
-    AREAS.iter().find(|(area, regions)| *area == region || regions.split_whitespace().any(is)).map(|(area, _)| *area)
+    let is_match = |known: &str| known == region || known.ends_with('-') && region.starts_with(known);
+    AREAS
+        .iter()
+        .find(|(area, regions)| *area == region || regions.split_whitespace().any(is_match))
+        .map(|(area, _)| *area)
 }
 
 fn inference_profile(model: &str) -> Option<&str> {

@@ -35,7 +35,7 @@ pub struct Replicas {
     pub prompt_tokens_per_sec: u64,
     /// The target for the maximum time that a request waits.
     pub wait_aim_ms: u64,
-    /// The time for which a replica still counts as wanted after it was last needed.
+    /// The time for which a replica still counts toward the desired replicas after it was last needed.
     pub keep_ms: u64,
 }
 

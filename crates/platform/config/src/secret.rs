@@ -102,8 +102,8 @@ impl Secret {
     pub fn reveal(&self) -> Result<String, SecretError> {
         // A literal key can start with `$`, but never with one of these prefixes.
         let is_foreign = self.0.starts_with("os.environ/") || self.0.starts_with("${");
-        if let Some(right) = self.suggested_reference().filter(|_| is_foreign) {
-            return Err(SecretError::Foreign(right));
+        if let Some(suggestion) = self.suggested_reference().filter(|_| is_foreign) {
+            return Err(SecretError::Foreign(suggestion));
         }
         if let Some(name) = self.0.strip_prefix("env:") {
             let value = std::env::var(name).map_err(|_| SecretError::Variable(name.to_owned()))?;

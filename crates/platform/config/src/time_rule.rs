@@ -30,20 +30,20 @@ pub type TimedSetting = BTreeMap<String, Value>;
 /// # Errors
 /// Returns the name of the invalid setting and a message if the values are inconsistent.
 pub fn pool_limits(values: &BTreeMap<&str, u64>) -> Result<PoolLimits, (String, String)> {
-    let of = |name: &str| values.get(name).copied().unwrap_or(0);
+    let value_of = |name: &str| values.get(name).copied().unwrap_or(0);
     let pool = Pool {
-        max_tokens_per_sec: of("max_tokens_per_sec"),
-        max_tokens_per_min: of("max_tokens_per_min"),
-        max_rps: of("max_rps"),
-        max_rpm: of("max_rpm"),
-        max_concurrent: of("max_concurrent"),
-        burst_tokens: of("burst_tokens"),
-        burst_requests: of("burst_requests"),
-        max_input_tokens_per_min: of("max_input_tokens_per_min"),
-        max_output_tokens_per_min: of("max_output_tokens_per_min"),
+        max_tokens_per_sec: value_of("max_tokens_per_sec"),
+        max_tokens_per_min: value_of("max_tokens_per_min"),
+        max_rps: value_of("max_rps"),
+        max_rpm: value_of("max_rpm"),
+        max_concurrent: value_of("max_concurrent"),
+        burst_tokens: value_of("burst_tokens"),
+        burst_requests: value_of("burst_requests"),
+        max_input_tokens_per_min: value_of("max_input_tokens_per_min"),
+        max_output_tokens_per_min: value_of("max_output_tokens_per_min"),
         ..Pool::default()
     };
-    let mut wrong = None;
-    check::rates(&pool, &mut |name, problem| _ = wrong.get_or_insert((name.to_owned(), problem)));
-    wrong.map_or(Ok(pool.limits()), Err)
+    let mut first_error = None;
+    check::rates(&pool, &mut |name, problem| _ = first_error.get_or_insert((name.to_owned(), problem)));
+    first_error.map_or(Ok(pool.limits()), Err)
 }

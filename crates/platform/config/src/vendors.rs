@@ -6,11 +6,11 @@ use dialects::Family;
 impl LocalProvider {
     /// Sets the provider's URL on each pool without a URL, if the pool's name or API format identifies the provider.
     ///
-    /// The key is taken from the environment variable that the provider's SDK would use. `says_dialect` returns whether
-    /// a pool's API format was set explicitly.
-    pub fn infer_vendors(&mut self, says_dialect: impl Fn(&str) -> bool, has_variable: impl Fn(&str) -> bool) {
+    /// The key is taken from the environment variable that the provider's SDK would use. `has_explicit_dialect` returns
+    /// whether a pool's API format was set explicitly.
+    pub fn infer_vendors(&mut self, has_explicit_dialect: impl Fn(&str) -> bool, has_variable: impl Fn(&str) -> bool) {
         for (label, pool) in &mut self.pools {
-            let Some(family) = infer_vendor(label, pool, says_dialect(label)) else { continue };
+            let Some(family) = infer_vendor(label, pool, has_explicit_dialect(label)) else { continue };
             let vendor = family.vendor();
             let (host, version) = family.vendor().host;
             pool.dialect = Dialect::from_family(family);
@@ -22,7 +22,7 @@ impl LocalProvider {
     }
 }
 
-fn infer_vendor(label: &str, pool: &Pool, says_dialect: bool) -> Option<Family> {
+fn infer_vendor(label: &str, pool: &Pool, has_explicit_dialect: bool) -> Option<Family> {
     if !pool.base_url.is_empty() || !pool.targets.is_empty() || pool.auth != Auth::Key {
         return None;
     }
@@ -30,7 +30,7 @@ fn infer_vendor(label: &str, pool: &Pool, says_dialect: bool) -> Option<Family> 
     match pool.dialect {
         Dialect::Loopback | Dialect::Marketplace => None,
         // Many providers use OpenAI's format, so only an OpenAI model name identifies the provider.
-        Dialect::Openai if says_dialect => by_name.filter(|family| *family == Family::Openai),
+        Dialect::Openai if has_explicit_dialect => by_name.filter(|family| *family == Family::Openai),
         Dialect::Openai => by_name,
         own => Some(own.family()),
     }

@@ -223,11 +223,11 @@ impl Task {
         let restarting = async {
             let mut panics = 0_u32;
             loop {
-                let began = clock::boot();
+                let started = clock::boot();
                 if self.call().await.is_some() {
                     return;
                 }
-                let was_stable = clock::boot().saturating_sub(began) >= STABLE_AFTER;
+                let was_stable = clock::boot().saturating_sub(started) >= STABLE_AFTER;
                 panics = if was_stable { 1 } else { panics.saturating_add(1) };
                 sleep(RESTART_BACKOFF.after(panics)).await;
             }
@@ -238,13 +238,13 @@ impl Task {
     /// Calls the job's code. Returns `None` if it panicked.
     async fn call(&mut self) -> Option<Outcome> {
         let Self { work, reporter, .. } = self;
-        let called = AssertUnwindSafe(async { work.start(reporter).await }).catch_unwind().await;
+        let result = AssertUnwindSafe(async { work.start(reporter).await }).catch_unwind().await;
         let report = |panic: Box<dyn Any + Send>| {
             reporter.count_panic();
             let panic = panic_message(&*panic);
             tracing::error!(job = reporter.name(), panic, "a background job panicked and will be restarted");
         };
-        called.map_err(report).ok()
+        result.map_err(report).ok()
     }
 }
 

@@ -105,7 +105,7 @@ impl Record {
             streak.failures >= PERSISTENT_FAILURES && now.saturating_sub(streak.began) >= PERSISTENT_AFTER
         };
         let streaks = self.instances.values().filter_map(|instance| instance.streak.as_ref());
-        let run_began = self.instances.values().filter_map(|instance| instance.run_began).min();
+        let run_started_at = self.instances.values().filter_map(|instance| instance.run_began).min();
         JobStatus {
             name,
             is_leader_only: self.is_leader_only,
@@ -115,7 +115,7 @@ impl Record {
             panics: self.panics,
             since_panic: self.panicked.map(|at| now.saturating_sub(at)),
             failing: streaks.filter(is_persistent).min_by_key(|streak| streak.began).cloned(),
-            running_for: run_began.map(|at| now.saturating_sub(at)),
+            running_for: run_started_at.map(|at| now.saturating_sub(at)),
         }
     }
 }

@@ -21,8 +21,8 @@ impl Resolve for SupplierAddresses {
     fn resolve(&self, name: Name) -> Resolving {
         let networks = self.0.clone();
         Box::pin(async move {
-            let may = resolve_supplier(name.as_str(), 0, &networks).await?;
-            Ok(Box::new(may.into_iter()) as Addrs)
+            let allowed = resolve_supplier(name.as_str(), 0, &networks).await?;
+            Ok(Box::new(allowed.into_iter()) as Addrs)
         })
     }
 }
@@ -40,11 +40,12 @@ pub async fn resolve_supplier(host: &str, port: u16, networks: &[IpNet]) -> std:
 /// Returns whether a supplier may be called at `address`, given the allowed private `networks`.
 pub(crate) fn may_call(address: IpAddr, networks: &[IpNet]) -> bool {
     let address = address.to_canonical();
-    let is_of_link = match address {
+    let is_link_local = match address {
         IpAddr::V4(address) => address.is_link_local(),
         IpAddr::V6(address) => address.is_unicast_link_local(),
     };
-    if is_of_link || address.is_unspecified() || address.is_multicast() || address == IpAddr::V4(Ipv4Addr::BROADCAST) {
+    if is_link_local || address.is_unspecified() || address.is_multicast() || address == IpAddr::V4(Ipv4Addr::BROADCAST)
+    {
         return false;
     }
     let is_private = match address {

@@ -82,12 +82,12 @@ impl SupplierClient {
         url: &str,
         headers: HeaderMap,
         body: Bytes,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(StatusCode, Vec<u8>), SupplierError> {
         let url = Url::parse(url).map_err(|error| SupplierError::InvalidUrl(error.to_string()))?;
         let http = self.client_for(&url).ok_or(SupplierError::AddressNotAllowed)?;
         let request = http.post(url).headers(headers).header(http::header::CONTENT_TYPE, "application/json");
-        Self::send_request(request.body(body).timeout(within)).await
+        Self::send_request(request.body(body).timeout(timeout)).await
     }
 
     /// Sends a GET request, and returns the status and body of the response.
@@ -99,20 +99,20 @@ impl SupplierClient {
         &self,
         url: &str,
         headers: HeaderMap,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(StatusCode, Vec<u8>), SupplierError> {
         let url = Url::parse(url).map_err(|error| SupplierError::InvalidUrl(error.to_string()))?;
         let http = self.client_for(&url).ok_or(SupplierError::AddressNotAllowed)?;
-        Self::send_request(http.get(url).headers(headers).timeout(within)).await
+        Self::send_request(http.get(url).headers(headers).timeout(timeout)).await
     }
 
     async fn send_request(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), SupplierError> {
         let cause = |error: reqwest::Error| SupplierError::Request(root_cause(&error.without_url()));
-        let mut answer = request.send().await.map_err(cause)?;
-        let status = answer.status();
+        let mut response = request.send().await.map_err(cause)?;
+        let status = response.status();
         let mut read = Vec::new();
-        while let Some(piece) = answer.chunk().await.map_err(cause)? {
-            read.extend_from_slice(&piece);
+        while let Some(chunk) = response.chunk().await.map_err(cause)? {
+            read.extend_from_slice(&chunk);
             if read.len() > RESPONSE_BYTES_MAX {
                 return Err(SupplierError::ResponseTooLarge);
             }

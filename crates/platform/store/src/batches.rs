@@ -1,7 +1,7 @@
 //! SQL storage for batches, with one row per batch, per file, and per line of a batch that has not ended.
 //!
-//! Changes to a batch or its lines lock the batch's row, which serializes the nodes. The `batches` crate runs the
-//! lines.
+//! Changes to a batch or its lines lock the batch's row, so that only one node changes the batch at a time. The
+//! `batches` crate runs the lines.
 
 mod batch;
 mod files;
@@ -72,11 +72,11 @@ impl BatchStore {
 
     fn with_database<'a, T: Send + 'a, A: Future<Output = Result<T, sqlx::Error>> + Send + 'a>(
         &'a self,
-        question: impl FnOnce(&'a Database) -> A + Send + 'a,
+        operation: impl FnOnce(&'a Database) -> A + Send + 'a,
     ) -> DbFuture<'a, T> {
         Box::pin(async move {
             let _connection = self.connections.acquire().await;
-            let work: DbFuture<'a, T> = Box::pin(question(self.identity.database()));
+            let work: DbFuture<'a, T> = Box::pin(operation(self.identity.database()));
             self.identity.while_up(work).await
         })
     }
@@ -104,10 +104,10 @@ impl BatchStore {
                 dynamic_sql(text).bind(batch.id).bind(batch.owner).bind(batch.key_id).bind(batch.dialect.name());
             let insert = insert.bind(batch.session).bind(batch.model.as_str()).bind(batch.input_file);
             let insert = insert.bind(batch.created_at).bind(&terms[..]).bind(self::to_json(&batch.progress).as_str());
-            let mut change = database.begin().await?;
-            change.run(insert.bind(kept_until)).await?;
-            lines::insert(&mut change, batch.id, lines).await?;
-            change.commit().await
+            let mut tx = database.begin().await?;
+            tx.run(insert.bind(kept_until)).await?;
+            lines::insert(&mut tx, batch.id, lines).await?;
+            tx.commit().await
         })
     }
 
@@ -118,15 +118,15 @@ impl BatchStore {
     }
 
     /// Returns a page of batches, optionally filtered by owner and API format.
-    pub fn batches(&self, of: Option<(Id, Dialect)>, page: Page, now: u64) -> DbFuture<'_, Vec<Batch>> {
-        let kept = format!("SELECT {COLUMNS} FROM batches WHERE coalesce(kept_until, $3) >= $3 AND");
-        let query = match of {
+    pub fn batches(&self, filter: Option<(Id, Dialect)>, page: Page, now: u64) -> DbFuture<'_, Vec<Batch>> {
+        let select = format!("SELECT {COLUMNS} FROM batches WHERE coalesce(kept_until, $3) >= $3 AND");
+        let query = match filter {
             Some((owner, dialect)) => page
-                .paginate(&format!("{kept} owner = $4 AND dialect = $5 AND"))
+                .paginate(&format!("{select} owner = $4 AND dialect = $5 AND"))
                 .bind(now)
                 .bind(owner)
                 .bind(dialect.name()),
-            None => page.paginate(&kept).bind(now),
+            None => page.paginate(&select).bind(now),
         };
         self.fetch_all(query, read)
     }
@@ -166,11 +166,11 @@ impl BatchStore {
     pub fn update_progress<'a>(
         &'a self,
         id: Id,
-        how: impl FnOnce(&mut Progress) + Send + 'a,
+        update: impl FnOnce(&mut Progress) + Send + 'a,
     ) -> DbFuture<'a, Option<Batch>> {
         self.with_database(move |database| async move {
             let Some((change, mut batch)) = lock(database, id).await? else { return Ok(None) };
-            how(&mut batch.progress);
+            update(&mut batch.progress);
             commit(change, &batch).await?;
             Ok(Some(batch))
         })
@@ -181,18 +181,18 @@ impl BatchStore {
     pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> DbFuture<'a, bool> {
         self.with_database(move |database| async move {
             let locked = lock(database, id).await?.filter(|(_, batch)| batch.progress.ended_at.is_none());
-            let Some((mut change, mut batch)) = locked else { return Ok(false) };
+            let Some((mut tx, mut batch)) = locked else { return Ok(false) };
             let progress = &mut batch.progress;
             [progress.output_file, progress.error_file] =
                 files.each_ref().map(|file| file.as_ref().map(|file| file.id));
             (progress.ended_at, progress.paused, progress.forecast) = (Some(now), None, None);
             progress.workers.clear();
             for file in files.iter().flatten() {
-                change.run(files::completion_query(file)).await?;
+                tx.run(files::completion_query(file)).await?;
             }
-            change.run(sql("UPDATE batches SET kept_until = $2 WHERE id = $1").bind(id).bind(kept_until)).await?;
-            change.run(sql("DELETE FROM batch_lines WHERE batch_id = $1").bind(id)).await?;
-            commit(change, &batch).await?;
+            tx.run(sql("UPDATE batches SET kept_until = $2 WHERE id = $1").bind(id).bind(kept_until)).await?;
+            tx.run(sql("DELETE FROM batch_lines WHERE batch_id = $1").bind(id)).await?;
+            commit(tx, &batch).await?;
             Ok(true)
         })
     }
@@ -210,22 +210,22 @@ impl BatchStore {
 
 /// Starts a transaction and locks the batch, waiting for any other node that is changing the batch.
 async fn lock(database: &Database, id: Id) -> Result<Option<(DbTransaction, Batch)>, sqlx::Error> {
-    let mut change = database.begin().await?;
+    let mut tx = database.begin().await?;
     if database.is_server() {
         // A machine that fails while holding the lock never closes its connection.
-        change.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
+        tx.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
     }
-    let how = if database.is_server() { " FOR UPDATE" } else { "" };
-    let row = change
-        .fetch_optional(dynamic_sql(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{how}")).bind(id))
+    let lock_clause = if database.is_server() { " FOR UPDATE" } else { "" };
+    let row = tx
+        .fetch_optional(dynamic_sql(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{lock_clause}")).bind(id))
         .await?;
-    Ok(row.as_ref().map(read).transpose()?.map(|batch| (change, batch)))
+    Ok(row.as_ref().map(read).transpose()?.map(|batch| (tx, batch)))
 }
 
-async fn commit(mut change: DbTransaction, batch: &Batch) -> Result<(), sqlx::Error> {
+async fn commit(mut tx: DbTransaction, batch: &Batch) -> Result<(), sqlx::Error> {
     let update = sql("UPDATE batches SET progress = $2 WHERE id = $1");
-    change.run(update.bind(batch.id).bind(to_json(&batch.progress).as_str())).await?;
-    change.commit().await
+    tx.run(update.bind(batch.id).bind(to_json(&batch.progress).as_str())).await?;
+    tx.commit().await
 }
 
 fn to_json(value: &impl serde::Serialize) -> String {

@@ -44,9 +44,9 @@ impl Database {
                          VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (scope_id) DO UPDATE SET ttl_s = excluded.ttl_s, \
                          price_percent = excluded.price_percent, models = excluded.models, begun_at = excluded.begun_at");
         let query = query.bind(terms.scope.id).bind(format::kind(terms.scope.kind)).bind(terms.ttl_s);
-        let mut change = self.begin().await?;
-        change.run(query.bind(u64::from(terms.price_percent)).bind(models.as_str()).bind(terms.begun_at)).await?;
-        change.commit().await
+        let mut tx = self.begin().await?;
+        tx.run(query.bind(u64::from(terms.price_percent)).bind(models.as_str()).bind(terms.begun_at)).await?;
+        tx.commit().await
     }
 
     /// Disables the response cache of a key or team.
@@ -54,9 +54,9 @@ impl Database {
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn remove_cache(&self, scope: Scope) -> Result<(), sqlx::Error> {
-        let mut change = self.begin().await?;
-        change.run(sql("DELETE FROM answer_caches WHERE scope_id = $1").bind(scope.id)).await?;
-        change.commit().await
+        let mut tx = self.begin().await?;
+        tx.run(sql("DELETE FROM answer_caches WHERE scope_id = $1").bind(scope.id)).await?;
+        tx.commit().await
     }
 }
 

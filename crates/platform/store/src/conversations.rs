@@ -67,38 +67,38 @@ impl Conversations {
 
     async fn with_database<T: Send, A: Future<Output = Result<T, sqlx::Error>> + Send>(
         &self,
-        question: impl FnOnce(Database) -> A,
+        operation: impl FnOnce(Database) -> A,
     ) -> Result<T, sqlx::Error> {
-        self.identity.while_up(question(self.identity.database().clone())).await
+        self.identity.while_up(operation(self.identity.database().clone())).await
     }
 
-    /// Stores a response for a key, within a limit of `most` bytes for all responses. Returns `false` if there is no
-    /// space.
+    /// Stores a response for a key, within a limit of `max_bytes` bytes for all responses. Returns `false` if there is
+    /// no space.
     ///
     /// To free space, the key's oldest responses are evicted first, and then the oldest responses of any key. The
-    /// responses in `before`, which precede the new response in its conversation, are never evicted.
+    /// responses in `predecessors`, which precede the new response in its conversation, are never evicted.
     pub async fn store(
         &self,
         key_id: Owner,
-        kept: &StoredResponse,
-        before: &[String],
-        most: u64,
+        response: &StoredResponse,
+        predecessors: &[String],
+        max_bytes: u64,
     ) -> Result<bool, sqlx::Error> {
-        let size = kept.bytes();
+        let size = response.bytes();
         let now = base::clock::wall_us();
         let insert = sql("INSERT INTO responses (id, key_id, previous_id, created_at, input, response) \
                           VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (id) DO NOTHING")
-        .bind(kept.id.as_str())
+        .bind(response.id.as_str())
         .bind(key_id)
-        .bind(kept.previous.as_deref())
+        .bind(response.previous.as_deref())
         .bind(now)
-        .bind(kept.input.as_str())
-        .bind(kept.response.as_str());
+        .bind(response.input.as_str())
+        .bind(response.response.as_str());
         self.with_database(|database| async move {
             self.room.ensure_loaded(&database).await?;
-            let Some(own) = self.room.bytes_to_free(key_id, size, most) else { return Ok(false) };
-            if !self.evict(&database, Some(key_id), own, before).await?
-                || !self.evict(&database, None, self.room.excess(size, most), before).await?
+            let Some(bytes_to_free) = self.room.bytes_to_free(key_id, size, max_bytes) else { return Ok(false) };
+            if !self.evict(&database, Some(key_id), bytes_to_free, predecessors).await?
+                || !self.evict(&database, None, self.room.excess(size, max_bytes), predecessors).await?
             {
                 return Ok(false);
             }
@@ -116,8 +116,8 @@ impl Conversations {
         let schedule = Schedule::until_success(FLUSH_DELAY).first_after(FLUSH_DELAY);
         self.identity.jobs().schedule(job, schedule, self.clone(), |store| {
             Box::pin(async move {
-                let room = &store.room;
-                store.with_database(|database| async move { room.flush(&database).await }).await?;
+                let space = &store.room;
+                store.with_database(|database| async move { space.flush(&database).await }).await?;
                 Ok(())
             })
         });
@@ -128,23 +128,23 @@ impl Conversations {
     async fn evict(
         &self,
         database: &Database,
-        of: Option<Owner>,
+        key_filter: Option<Owner>,
         bytes: u64,
-        but: &[String],
+        protected_ids: &[String],
     ) -> Result<bool, sqlx::Error> {
         if bytes == 0 {
             return Ok(true);
         }
         let mut freed = 0;
-        let mut gone = Vec::new();
-        let mut place = (first_hour(database, of).await? * HOUR_US, String::new());
+        let mut evicted = Vec::new();
+        let mut cursor = (first_hour(database, key_filter).await? * HOUR_US, String::new());
         for _ in 0..EVICTION_PAGES_MAX {
-            let rows = database.fetch_all(oldest_query(of, &place)).await?;
+            let rows = database.fetch_all(oldest_query(key_filter, &cursor)).await?;
             for row in &rows {
-                place = (row.unsigned("created_at")?, row.text("id")?);
-                if freed < bytes && !but.contains(&place.1) {
+                cursor = (row.unsigned("created_at")?, row.text("id")?);
+                if freed < bytes && !protected_ids.contains(&cursor.1) {
                     freed += row.unsigned("bytes")? + ROW_BYTES;
-                    gone.push(place.1.clone());
+                    evicted.push(cursor.1.clone());
                 }
             }
             if freed >= bytes || (rows.len() as u64) < EVICTION_PAGE_SIZE {
@@ -152,17 +152,17 @@ impl Conversations {
             }
         }
         // If very many responses must be evicted, the rest are evicted when the next response is stored.
-        if freed < bytes && (gone.len() as u64) < EVICTION_PAGE_SIZE {
+        if freed < bytes && (evicted.len() as u64) < EVICTION_PAGE_SIZE {
             return Ok(false);
         }
         tracing::debug!(
-            responses = gone.len(),
+            responses = evicted.len(),
             bytes = freed,
             "deleted the oldest stored responses to stay within the storage limit"
         );
         let text = "DELETE FROM responses WHERE id IN ({}) RETURNING key_id, created_at, \
                     CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes";
-        self.count_removed(&database.fetch_all(sql_with_list(text, gone.iter().map(String::as_str))).await?)?;
+        self.count_removed(&database.fetch_all(sql_with_list(text, evicted.iter().map(String::as_str))).await?)?;
         Ok(true)
     }
 
@@ -190,8 +190,8 @@ impl Conversations {
         let query = conversation_query(key_id, id);
         let rows = self.with_database(|database| async move { database.fetch_all(query).await }).await?;
         let found = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-        let is_whole = found.first().is_some_and(|first| first.previous.is_none());
-        Ok(if is_whole { found } else { Vec::new() })
+        let is_complete = found.first().is_some_and(|first| first.previous.is_none());
+        Ok(if is_complete { found } else { Vec::new() })
     }
 
     /// Deletes a key's response, and returns whether the response existed.
@@ -224,8 +224,8 @@ fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
 }
 
 /// Returns the hour of the key's earliest counted response, or 0 if no key is given.
-async fn first_hour(database: &Database, of: Option<Owner>) -> Result<u64, sqlx::Error> {
-    let Some(owner) = of else { return Ok(0) };
+async fn first_hour(database: &Database, key_filter: Option<Owner>) -> Result<u64, sqlx::Error> {
+    let Some(owner) = key_filter else { return Ok(0) };
     // Sizes that are not in the database yet belong to very recent responses.
     let last = base::clock::wall_us() / HOUR_US - 1;
     let query = sql("SELECT coalesce(min(hour), $2) AS hour FROM responses_held WHERE key_id = $1");
@@ -236,8 +236,8 @@ async fn first_hour(database: &Database, of: Option<Owner>) -> Result<u64, sqlx:
 }
 
 /// Builds the query for the next page of responses in order of creation.
-fn oldest_query(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
-    let query = match of {
+fn oldest_query(key_filter: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
+    let query = match key_filter {
         Some(_) => {
             sql("SELECT id, created_at, CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) \
                         AS bytes FROM responses WHERE (created_at, id) > ($1, $2) AND key_id = $4 \
@@ -249,7 +249,7 @@ fn oldest_query(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
         }
     };
     let query = query.bind(*created_at).bind(id.as_str()).bind(EVICTION_PAGE_SIZE);
-    if let Some(owner) = of { query.bind(owner) } else { query }
+    if let Some(owner) = key_filter { query.bind(owner) } else { query }
 }
 
 /// Starts the job that deletes stored responses after this many hours.
@@ -266,8 +266,8 @@ pub fn start_response_cleanup(jobs: &Jobs, database: Database, hours: u64) {
 
 async fn remove_before(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     loop {
-        let some = sql("DELETE FROM responses WHERE id IN (SELECT id FROM responses WHERE created_at < $1 LIMIT $2)");
-        if database.run(some.bind(wall_us).bind(REMOVED_MAX)).await? < REMOVED_MAX {
+        let delete = sql("DELETE FROM responses WHERE id IN (SELECT id FROM responses WHERE created_at < $1 LIMIT $2)");
+        if database.run(delete.bind(wall_us).bind(REMOVED_MAX)).await? < REMOVED_MAX {
             break;
         }
     }

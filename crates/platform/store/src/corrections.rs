@@ -1,6 +1,6 @@
 //! Backdated prices: reprices past requests in usage records, totals and budgets (decision 0039).
 //!
-//! [`plan`] computes the new cost of a request, [`budgets`] finds the affected budget windows, and [`books`] writes
+//! [`plan`] computes the new cost of a request, [`budgets`] finds the affected budget windows, and [`storage`] writes
 //! each page of changes in one transaction. A preview follows the same steps but writes nothing.
 
 mod budgets;
@@ -109,13 +109,14 @@ impl<'a> Corrector<'a> {
             let Some(last) = calls.last() else { return Ok(storage::end_pass(database, &pass.correction).await?) };
             let mut changes = Changes::default();
             let repriced = pass.reprice(&calls, &closed, &mut changes).await?;
-            let began_us = base::clock::boot_us();
+            let started_us = base::clock::boot_us();
             if !storage::write(database, &pass.correction, &last.place, &closed, &repriced, &changes).await? {
                 return Ok(());
             }
             pass.correction.place = last.place.clone();
             // New usage records and key changes need the same lock, so leave it free half of the time.
-            tokio::time::sleep(std::time::Duration::from_micros(base::clock::boot_us().saturating_sub(began_us))).await;
+            tokio::time::sleep(std::time::Duration::from_micros(base::clock::boot_us().saturating_sub(started_us)))
+                .await;
         }
     }
 
@@ -152,19 +153,20 @@ impl Pass<'_> {
         let now = self.calendar.windows(wall_us());
         let mut months: HashMap<u64, String> = HashMap::new();
         let mut month = |day: u64| {
-            let named = || Month::from_day(day, self.calendar).map(|month| month.to_string()).unwrap_or_default();
-            months.entry(day).or_insert_with(named).clone()
+            let month_name = || Month::from_day(day, self.calendar).map(|month| month.to_string()).unwrap_or_default();
+            months.entry(day).or_insert_with(month_name).clone()
         };
         let mut all = Vec::new();
         for call in calls {
             let UsageCursor { started_at, .. } = call.place;
             let others = self.names.get(&call.model);
-            let [behind, there] = others.map_or([&call.model; 2], |others| [&others.behind, &others.there]);
-            let own = [&call.model, behind, &call.pool, there].map(String::as_str);
+            let [resolved_model, upstream_model] =
+                others.map_or([&call.model; 2], |others| [&others.behind, &others.there]);
+            let model_names = [&call.model, resolved_model, &call.pool, upstream_model].map(String::as_str);
             // Try the names in the same order as the price lookup of a request.
-            let of_target = [behind, &call.pool].map(|name| format!("{name}@{}", call.provider));
-            let of_target = of_target.iter().filter(|_| others.is_none_or(|others| others.by_target));
-            let names: Vec<&str> = of_target.map(String::as_str).chain(own).collect();
+            let target_names = [resolved_model, &call.pool].map(|name| format!("{name}@{}", call.provider));
+            let target_names = target_names.iter().filter(|_| others.is_none_or(|others| others.by_target));
+            let names: Vec<&str> = target_names.map(String::as_str).chain(model_names).collect();
             let Some((_, new)) =
                 self.prices[0].price_at(&names, started_at).filter(|(name, _)| *name == self.correction.model)
             else {
@@ -178,14 +180,14 @@ impl Pass<'_> {
             if is_closed && cost.nano_usd == call.cost_nano_usd {
                 continue;
             }
-            let of = month(
+            let request_month = month(
                 Some(call.counted.windows.day)
                     .filter(|day| *day > 0)
                     .unwrap_or_else(|| self.calendar.windows(started_at).day),
             );
-            let months = (of.clone(), if is_closed { month(now.day) } else { of });
+            let months = (request_month.clone(), if is_closed { month(now.day) } else { request_month });
             changes.months.entry(months.clone()).or_default().add(call, cost);
-            for window in self.budgets.open_windows(call, &own[..3], now).await? {
+            for window in self.budgets.open_windows(call, &model_names[..3], now).await? {
                 // The spend of a closed month also stays unchanged in budgets, except for lifetime budgets.
                 if !is_closed || window.kind.is_total() {
                     *changes.budgets.entry(window).or_default() += cost.nano_usd - call.cost_nano_usd;

@@ -3,15 +3,15 @@
 //! No key can therefore use all of the space. A single key gets half, and space remains for the next key.
 
 /// Returns the space reserved for new keys. The oldest entries of any key are evicted before this space is used.
-pub fn reserve(most: u64) -> u64 {
-    most / 10
+pub fn reserve(capacity: u64) -> u64 {
+    capacity / 10
 }
 
 /// Returns the bytes of its own data that a key must free for a new entry, or `None` if the entry cannot fit.
-pub fn bytes_to_free(held: u64, total: u64, size: u64, most: u64) -> Option<u64> {
+pub fn bytes_to_free(held: u64, total: u64, size: u64, capacity: u64) -> Option<u64> {
     // Each freed byte also increases the free space, so freeing half of the excess is enough.
-    let by_share = (held + total + 2 * size).saturating_sub(most).div_ceil(2);
-    let by_reserve = (held + size).saturating_sub(reserve(most));
+    let by_share = (held + total + 2 * size).saturating_sub(capacity).div_ceil(2);
+    let by_reserve = (held + size).saturating_sub(reserve(capacity));
     Some(by_share.min(by_reserve)).filter(|bytes| *bytes <= held)
 }
 

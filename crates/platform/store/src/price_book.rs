@@ -192,7 +192,7 @@ impl PriceBook {
         let priced = stored.iter().chain(of_configuration).filter(|(_, price)| price.is_known());
         let priced: HashSet<&str> = priced.map(|(model, _)| model.as_str()).collect();
         let served = self.models();
-        let own: HashSet<&str> = served.models.iter().map(|served| served.model.as_str()).collect();
+        let served_names: HashSet<&str> = served.models.iter().map(|served| served.model.as_str()).collect();
         let is_priced = |served: &ServedModel| {
             priced.contains(served.model.as_str())
                 || priced.iter().any(|name| served.has_upstream_name(name))
@@ -201,7 +201,8 @@ impl PriceBook {
                     .iter()
                     .all(|upstream| upstream.priced_as.as_deref().is_some_and(|name| priced.contains(name)))
                 || served.model.contains('*') && priced.iter().any(|name| served.serves(name))
-                || served.model.ends_with("/*") && priced.iter().any(|name| !name.contains('/') && !own.contains(name))
+                || served.model.ends_with("/*")
+                    && priced.iter().any(|name| !name.contains('/') && !served_names.contains(name))
         };
         served.models.iter().filter(|served| !is_priced(served)).cloned().collect()
     }
@@ -233,8 +234,8 @@ impl PriceBook {
 
 impl Prices for PriceBook {
     fn get(&self, model: &str) -> Option<Price> {
-        let said = self.stored_prices().get(model).or_else(|| self.configured.get(model)).cloned();
-        said.or_else(|| self.models().built_in.contains(model).then(Price::free))
+        let explicit = self.stored_prices().get(model).or_else(|| self.configured.get(model)).cloned();
+        explicit.or_else(|| self.models().built_in.contains(model).then(Price::free))
     }
 
     fn uses_list_prices(&self) -> bool {

@@ -13,28 +13,28 @@ pub const NAMES: [&str; 10] =
 #[error("{0}")]
 pub struct PriorityError(String);
 
-/// Parses a priority from a number up to `most` or from a case-insensitive name.
+/// Parses a priority from a number up to `max` or from a case-insensitive name.
 ///
 /// # Errors
 /// Returns an error if the text is not a valid priority. The message describes the valid values.
-pub fn parse(text: &str, most: u8) -> Result<Priority, PriorityError> {
+pub fn parse(text: &str, max: u8) -> Result<Priority, PriorityError> {
     let text = text.trim();
     let name = text.to_ascii_lowercase().replace(['-', ' '], "_");
-    let named = NAMES.iter().position(|known| *known == name).and_then(|place| u8::try_from(place).ok());
-    if let Some(priority) = named.or_else(|| text.parse().ok()).filter(|priority| *priority <= most) {
+    let named = NAMES.iter().position(|known| *known == name).and_then(|index| u8::try_from(index).ok());
+    if let Some(priority) = named.or_else(|| text.parse().ok()).filter(|priority| *priority <= max) {
         return Ok(Priority(priority));
     }
     let is_number = text.parse::<f64>().is_ok();
     let near = nearest(&name, NAMES.into_iter()).filter(|_| !is_number);
     Err(PriorityError(match near {
-        Some(near) => format!("must be a number from 0 to {most} or a priority name, such as `{near}`"),
-        None => format!("must be a number from 0 to {most} or one of these names: {}", NAMES.join(", ")),
+        Some(near) => format!("must be a number from 0 to {max} or a priority name, such as `{near}`"),
+        None => format!("must be a number from 0 to {max} or one of these names: {}", NAMES.join(", ")),
     }))
 }
 
 /// Formats a priority as its number, followed by its name if it has one.
 pub fn display(priority: u64) -> String {
-    let name = usize::try_from(priority).ok().and_then(|place| NAMES.get(place));
+    let name = usize::try_from(priority).ok().and_then(|index| NAMES.get(index));
     name.map_or_else(|| priority.to_string(), |name| format!("{priority} {name}"))
 }
 

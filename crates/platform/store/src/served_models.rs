@@ -54,13 +54,16 @@ impl ServedModel {
                 let host = url.and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
                 // The provider's own model names do not have the provider prefix.
                 let vendor = target.dialect.vendor().filter(|vendor| vendor.host.0 == host);
-                let there = vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
+                let upstream_name = vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
                 let names =
                     [&*target.upstream_model, label].into_iter().filter(|name| !name.is_empty() && !name.contains('*'));
                 let upstream = UpstreamModel {
                     priced_as: may_differ.then(|| format!("{label}@{}", target.name)),
                     in_catalogue: names.flat_map(|name| target.location().names_in_catalogue(name, &host)).collect(),
-                    model: Some(&*target.upstream_model).filter(|model| !model.is_empty()).or(there).map(str::to_owned),
+                    model: Some(&*target.upstream_model)
+                        .filter(|model| !model.is_empty())
+                        .or(upstream_name)
+                        .map(str::to_owned),
                     host,
                     seller: Seller::for_target(target),
                     dialect: target.dialect,
@@ -106,7 +109,9 @@ impl ServedModel {
 
     /// Returns whether `name` is the price name of one of the model's targets.
     pub fn has_target(&self, name: &str) -> bool {
-        self.upstreams.iter().any(|upstream| upstream.priced_as.as_ref().is_some_and(|own| matches_pattern(own, name)))
+        self.upstreams
+            .iter()
+            .any(|upstream| upstream.priced_as.as_ref().is_some_and(|price_name| matches_pattern(price_name, name)))
     }
 
     /// Returns whether `name` is the model's name at one of its upstreams.

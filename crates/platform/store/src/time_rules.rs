@@ -64,15 +64,15 @@ type RuleError = (String, String);
 
 /// Validates the schedules in a configuration and returns all problems.
 pub fn check(config: &Config) -> Vec<Problem> {
-    let places = RuleSubjects::from_config(config);
+    let subjects = RuleSubjects::from_config(config);
     let mut found = Vec::new();
     for (name, rule) in &config.time_rules {
         let table = format!("time_rules.{}", gateway_config::quote(name));
         if let Err(problem) = check_name(name) {
             found.push(Problem::new(table.clone(), problem.to_string()));
         }
-        let wrong = read(rule, &config.quotas.time_zone, &places).err().unwrap_or_default();
-        found.extend(wrong.into_iter().map(|(key, problem)| Problem::new(format!("{table}.{key}"), problem)));
+        let errors = read(rule, &config.quotas.time_zone, &subjects).err().unwrap_or_default();
+        found.extend(errors.into_iter().map(|(key, problem)| Problem::new(format!("{table}.{key}"), problem)));
     }
     if config.time_rules.len() > ledger::state::TIME_RULES_MAX {
         let problem = format!("at most {} schedules are allowed", ledger::state::TIME_RULES_MAX);
@@ -97,14 +97,14 @@ pub fn check_name(name: &str) -> Result<(), ScheduleNameError> {
 ///
 /// # Errors
 /// Returns every validation error in the schedule.
-pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &RuleSubjects) -> Result<Settings, Vec<RuleError>> {
-    let mut wrong = Vec::new();
+pub fn read(rule: &gateway_config::TimeRule, zone: &str, subjects: &RuleSubjects) -> Result<Settings, Vec<RuleError>> {
+    let mut errors = Vec::new();
     let zone = if rule.time_zone.is_empty() { zone } else { &rule.time_zone };
     if let Err((part, problem)) = Hours::parse(&rule.days, &rule.from, &rule.to, zone) {
-        wrong.push((part.to_owned(), problem));
+        errors.push((part.to_owned(), problem));
     }
     if rule.set.is_empty() {
-        wrong.push((
+        errors.push((
             "set".to_owned(),
             "must list at least one limit for the schedule to apply, e.g. an entry with `of` set to \"gpt-4\" and \
              `max_rpm` set to 600"
@@ -112,43 +112,43 @@ pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &RuleSubjects) 
         ));
     }
     if rule.set.len() > SETTINGS_MAX {
-        wrong.push(("set".to_owned(), format!("can contain at most {SETTINGS_MAX} entries")));
+        errors.push(("set".to_owned(), format!("can contain at most {SETTINGS_MAX} entries")));
     }
     let mut sets = Vec::new();
     for (at, line) in (1..).zip(&rule.set) {
-        match setting(line, places) {
+        match setting(line, subjects) {
             Ok(set) => sets.push(set),
-            Err((key, problem)) => wrong.push((format!("set[{at}].{key}"), problem)),
+            Err((key, problem)) => errors.push((format!("set[{at}].{key}"), problem)),
         }
     }
-    if wrong.is_empty() { Ok(sets) } else { Err(wrong) }
+    if errors.is_empty() { Ok(sets) } else { Err(errors) }
 }
 
 impl RuleSubjects {
     /// Collects the pools and targets of a configuration.
     pub fn from_config(config: &Config) -> Self {
-        let mut places = BTreeMap::new();
+        let mut subjects = BTreeMap::new();
         for (label, pool) in config.pools() {
-            places.insert(label.to_owned(), SubjectKind::Pool);
+            subjects.insert(label.to_owned(), SubjectKind::Pool);
             for target in &pool.targets {
                 let is_limited = target.own_pool(label).is_some();
-                places.insert(format!("{label}@{}", target.name), SubjectKind::Target { is_limited });
+                subjects.insert(format!("{label}@{}", target.name), SubjectKind::Target { is_limited });
             }
         }
-        Self(places)
+        Self(subjects)
     }
 }
 
-fn setting(line: &TimedSetting, places: &RuleSubjects) -> Result<(Subject, Vec<TimedValue>), RuleError> {
+fn setting(line: &TimedSetting, subjects: &RuleSubjects) -> Result<(Subject, Vec<TimedValue>), RuleError> {
     let at = |key: &str, problem: &str| (key.to_owned(), problem.to_owned());
-    let Some(of) = line.get("of").and_then(Value::as_str) else {
+    let Some(subject) = line.get("of").and_then(Value::as_str) else {
         return Err(at("of", "must be a model name, MODEL@TARGET, key:NAME, user:NAME, team:NAME or tier:NAME"));
     };
     if line.len() == 1 {
         return Err(at("of", "the entry must set at least one limit, weight or priority"));
     }
-    if let Some(place) = places.0.get(of) {
-        return Ok((Subject::Pool(of.into()), parse_pool_values(line, *place)?));
+    if let Some(subject_kind) = subjects.0.get(subject) {
+        return Ok((Subject::Pool(subject.into()), parse_pool_values(line, *subject_kind)?));
     }
     let kind = |name: &str| match name {
         "key" => Some(ScopeKind::Key),
@@ -156,7 +156,7 @@ fn setting(line: &TimedSetting, places: &RuleSubjects) -> Result<(Subject, Vec<T
         "team" => Some(ScopeKind::Team),
         _ => None,
     };
-    match of.split_once(':') {
+    match subject.split_once(':') {
         Some(("tier", name)) => {
             let names = || Tier::ALL.map(Tier::as_str).join(", ");
             let tier =
@@ -169,15 +169,15 @@ fn setting(line: &TimedSetting, places: &RuleSubjects) -> Result<(Subject, Vec<T
             Ok((Subject::Tenant(kind, name.to_owned()), parse_tenant_values(line, kind)?))
         }
         _ => {
-            let near = nearest(of, places.0.keys().map(String::as_str));
+            let near = nearest(subject, subjects.0.keys().map(String::as_str));
             let near = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
-            Err(("of".to_owned(), format!("model \"{of}\" is not configured{near}")))
+            Err(("of".to_owned(), format!("model \"{subject}\" is not configured{near}")))
         }
     }
 }
 
-fn parse_pool_values(line: &TimedSetting, place: SubjectKind) -> Result<Vec<TimedValue>, RuleError> {
-    let is_target = place != SubjectKind::Pool;
+fn parse_pool_values(line: &TimedSetting, subject_kind: SubjectKind) -> Result<Vec<TimedValue>, RuleError> {
+    let is_target = subject_kind != SubjectKind::Pool;
     let names: Vec<&str> = POOL_LIMIT_NAMES.into_iter().chain(is_target.then_some("weight")).collect();
     check_known_keys(line, &names)?;
     let mut values = BTreeMap::new();
@@ -186,7 +186,7 @@ fn parse_pool_values(line: &TimedSetting, place: SubjectKind) -> Result<Vec<Time
             values.insert(name, parse_integer(name, value, crate::identity::LIMIT_MAX)?);
         }
     }
-    if let (Some(name), SubjectKind::Target { is_limited: false }) = (values.keys().next(), place) {
+    if let (Some(name), SubjectKind::Target { is_limited: false }) = (values.keys().next(), subject_kind) {
         let problem = "this target has no limits to change; set limits on the target in the configuration first";
         return Err(((*name).to_owned(), problem.to_owned()));
     }
@@ -199,9 +199,10 @@ fn parse_pool_values(line: &TimedSetting, place: SubjectKind) -> Result<Vec<Time
     set.extend(has(&POOL_LIMIT_NAMES[7..8]).then_some(TimedValue::InputTokens(limits.input_tokens)));
     set.extend(has(&POOL_LIMIT_NAMES[8..]).then_some(TimedValue::OutputTokens(limits.output_tokens)));
     if let Some(weight) = line.get("weight") {
-        let wrong = || ("weight".to_owned(), format!("must be between 1 and {WEIGHT_MAX}"));
-        let weight = parse_integer("weight", weight, WEIGHT_MAX).ok().filter(|weight| *weight > 0).ok_or_else(wrong)?;
-        set.push(TimedValue::Weight(u32::try_from(weight).map_err(|_| wrong())?));
+        let invalid_weight = || ("weight".to_owned(), format!("must be between 1 and {WEIGHT_MAX}"));
+        let weight =
+            parse_integer("weight", weight, WEIGHT_MAX).ok().filter(|weight| *weight > 0).ok_or_else(invalid_weight)?;
+        set.push(TimedValue::Weight(u32::try_from(weight).map_err(|_| invalid_weight())?));
     }
     Ok(set)
 }
@@ -226,8 +227,9 @@ fn parse_tenant_values(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<Timed
         if let Some((name, value)) = in_dollars.as_ref().and_then(|name| Some((name, line.get(name)?))) {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let nano = if text == "0" { Some(0) } else { nano_usd(&text) };
-            let wrong = || (name.clone(), "must be an amount in USD, e.g. 5 or \"0.5\" (0 means no limit)".to_owned());
-            change.set(row.name, Some(nano.ok_or_else(wrong)?));
+            let invalid_amount =
+                || (name.clone(), "must be an amount in USD, e.g. 5 or \"0.5\" (0 means no limit)".to_owned());
+            change.set(row.name, Some(nano.ok_or_else(invalid_amount)?));
         }
     }
     let limits = change.apply_to(Limits::default());
@@ -259,9 +261,9 @@ fn check_known_keys(line: &TimedSetting, names: &[&str]) -> Result<(), RuleError
     Err((unknown.clone(), format!("unknown key{near}")))
 }
 
-fn parse_integer(name: &str, value: &Value, most: u64) -> Result<u64, RuleError> {
-    let number = value.as_u64().filter(|number| *number <= most);
-    number.ok_or_else(|| (name.to_owned(), format!("must be a whole number from 0 to {most}")))
+fn parse_integer(name: &str, value: &Value, max: u64) -> Result<u64, RuleError> {
+    let number = value.as_u64().filter(|number| *number <= max);
+    number.ok_or_else(|| (name.to_owned(), format!("must be a whole number from 0 to {max}")))
 }
 
 #[cfg(test)]

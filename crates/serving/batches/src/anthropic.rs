@@ -21,19 +21,23 @@ use store::format::rfc3339;
 
 const ENDPOINT: &str = "/v1/messages";
 
-pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
-    let shared = &asked.shared;
+pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
+    let shared = &request.shared;
     let unparsed = Arc::new(AtomicUsize::new(0));
-    let chunks =
-        stream_large_body(&shared.app.bodies, File::BYTES_MAX as usize, (&asked.head.headers, body), unparsed.clone())?;
+    let chunks = stream_large_body(
+        &shared.app.bodies,
+        File::BYTES_MAX as usize,
+        (&request.head.headers, body),
+        unparsed.clone(),
+    )?;
     let endpoint = ENDPOINT.to_owned();
     let window = "24h".to_owned();
     let terms = BatchParams { endpoint, window, results_kept_us: shared.retention_us(), ..BatchParams::default() };
-    let batch = create::prepare(asked, Dialect::Anthropic, &Route::from_wire(Wire::Anthropic), terms, DAY_US).await?;
+    let batch = create::prepare(request, Dialect::Anthropic, &Route::from_wire(Wire::Anthropic), terms, DAY_US).await?;
     let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.bodies.bytes_max);
-    let mut writer = Writer::create(shared, asked.owner, asked.caller.key_id).await?;
+    let mut writer = Writer::create(shared, request.owner, request.caller.key_id).await?;
     let mut chunks = Box::pin(chunks);
-    let mut buffer = shared.app.bodies.memory.buffer_reservation(asked.caller.key_id);
+    let mut buffer = shared.app.bodies.memory.buffer_reservation(request.caller.key_id);
     while !reader.is_stopped()
         && let Some(chunk) = chunks.try_next().await?
     {
@@ -42,7 +46,7 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
         reader = create::feed(reader, chunk).await?;
         buffer.fill_to(reader.buffered_bytes())?;
     }
-    let input = create::validate_input(asked, reader).await?;
+    let input = create::validate_input(request, reader).await?;
     if let Some(problem) = input.problems.first() {
         let which = problem.line.map(|line| format!("requests.{}: ", line - 1)).unwrap_or_default();
         return Err(Error::invalid("requests", format!("{which}{}", problem.message)));
@@ -51,47 +55,47 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
     writer.file.purpose = files::MESSAGES_PURPOSE.to_owned();
     shared.store.complete_file(&writer.file).await.map_err(database_error)?;
     // If the writer is dropped here, its file is purged as soon as no batch reads it.
-    let batch = create::complete(asked, batch, writer.file.id, input).await?;
+    let batch = create::complete(request, batch, writer.file.id, input).await?;
     writer.persist();
     Ok(json_reply(&to_json(&batch)))
 }
 
-pub(crate) async fn list_batches(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    let is_ascending = asked.parameter("before_id").is_some();
-    let page = asked.page(if is_ascending { "before_id" } else { "after_id" }, Batch::parse_id, [20, 1_000])?;
+pub(crate) async fn list_batches(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let is_ascending = request.parameter("before_id").is_some();
+    let page = request.page(if is_ascending { "before_id" } else { "after_id" }, Batch::parse_id, [20, 1_000])?;
     let page = Page { is_ascending, ..page };
-    let found = asked.shared.store.batches(Some((asked.owner, Dialect::Anthropic)), page, now()).await;
+    let found = request.shared.store.batches(Some((request.owner, Dialect::Anthropic)), page, now()).await;
     Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, is_ascending))
 }
 
-pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    Ok(json_reply(&to_json(&asked.load_batch(Dialect::Anthropic).await?)))
+pub(crate) async fn retrieve(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&request.load_batch(Dialect::Anthropic).await?)))
 }
 
-pub(crate) async fn cancel(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    Ok(json_reply(&to_json(&asked.cancel(Dialect::Anthropic).await?)))
+pub(crate) async fn cancel(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&request.cancel(Dialect::Anthropic).await?)))
 }
 
-pub(crate) async fn results(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    let file = load_finished(asked).await?.progress.output_file.unwrap_or_default();
-    let file = asked.shared.store.file(asked.owner, file, now()).await.map_err(database_error)?;
-    let file = file.ok_or_else(|| Error::UnknownObject { what: "batch", id: asked.id.clone() })?;
-    content::download_response(&asked.shared.pieces, &file).await
+pub(crate) async fn results(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let file = load_finished(request).await?.progress.output_file.unwrap_or_default();
+    let file = request.shared.store.file(request.owner, file, now()).await.map_err(database_error)?;
+    let file = file.ok_or_else(|| Error::UnknownObject { what: "batch", id: request.id.clone() })?;
+    content::download_response(&request.shared.pieces, &file).await
 }
 
-pub(crate) async fn delete(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    let batch = load_finished(asked).await?;
-    let store = &asked.shared.store;
+pub(crate) async fn delete(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let batch = load_finished(request).await?;
+    let store = &request.shared.store;
     for file in batch.progress.output_file.into_iter().chain([batch.input_file]) {
         store.expire_file(file).await.map_err(database_error)?;
     }
     store.remove(batch.id).await.map_err(database_error)?;
-    asked.shared.sweep.notify_one();
+    request.shared.sweep.notify_one();
     Ok(json_reply(&json!({ "id": batch.name(), "message_batch_id": batch.name(), "type": "message_batch_deleted" })))
 }
 
-async fn load_finished(asked: &BatchApiRequest) -> Result<Batch, Error> {
-    let batch = Some(asked.load_batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
+async fn load_finished(request: &BatchApiRequest) -> Result<Batch, Error> {
+    let batch = Some(request.load_batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
     let message = "This batch is still in progress. Wait for it to finish, or cancel it.".to_owned();
     batch.ok_or(Error::Invalid { message, param: None })
 }
@@ -99,12 +103,12 @@ async fn load_finished(asked: &BatchApiRequest) -> Result<Batch, Error> {
 fn to_json(batch: &Batch) -> Value {
     let progress = &batch.progress;
     let totals = &batch.progress.totals;
-    let why = progress.ending.map(|(why, _)| why);
+    let reason = progress.ending.map(|(reason, _)| reason);
     let has_ended = progress.ended_at.is_some();
     let rest = batch.terms.lines.saturating_sub(totals.done());
-    let rest_as = |this: EndReason| if has_ended && why == Some(this) { rest } else { 0 };
-    let cancelled_at = progress.ending.filter(|(why, _)| *why == EndReason::Cancelled).map(|(_, at)| rfc3339(at));
-    let status = match (has_ended, why) {
+    let rest_as = |this: EndReason| if has_ended && reason == Some(this) { rest } else { 0 };
+    let cancelled_at = progress.ending.filter(|(reason, _)| *reason == EndReason::Cancelled).map(|(_, at)| rfc3339(at));
+    let status = match (has_ended, reason) {
         (true, _) => "ended",
         (false, Some(EndReason::Cancelled)) => "canceling",
         (false, _) => "in_progress",

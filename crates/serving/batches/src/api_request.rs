@@ -31,8 +31,8 @@ impl BatchApiRequest {
             return Err(Error::RouteNotAllowed { group: RouteGroup::Chat.as_str() });
         }
         // End users who share an API key must not see each other's files and batches.
-        let owner = caller.end_user_source().and(caller.user).map_or(caller.key_id, |person| {
-            let hash = Sha256::new().chain_update(caller.key_id).chain_update(person).finalize();
+        let owner = caller.end_user_source().and(caller.user).map_or(caller.key_id, |end_user| {
+            let hash = Sha256::new().chain_update(caller.key_id).chain_update(end_user).finalize();
             std::array::from_fn(|at| hash[at])
         });
         Ok(Self { shared, caller, owner, head, id })
@@ -51,15 +51,16 @@ impl BatchApiRequest {
         &self,
         after: &'static str,
         id_of: fn(&str) -> Option<Id>,
-        [usual, most]: [u64; 2],
+        [default_limit, limit_max]: [u64; 2],
     ) -> Result<Page, Error> {
-        let limit = self.parameter("limit").map_or(Some(usual), |limit| limit.parse().ok());
-        let limit = limit.filter(|limit| (1..=most).contains(limit));
-        let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {most}.")))?;
-        let wrong = || {
+        let limit = self.parameter("limit").map_or(Some(default_limit), |limit| limit.parse().ok());
+        let limit = limit.filter(|limit| (1..=limit_max).contains(limit));
+        let limit =
+            limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {limit_max}.")))?;
+        let invalid_id = || {
             Error::invalid(after, format!("`{after}` is not a valid ID. Use an ID from the previous page of results."))
         };
-        let after = self.parameter(after).map(|id| id_of(id).ok_or_else(wrong)).transpose()?;
+        let after = self.parameter(after).map(|id| id_of(id).ok_or_else(invalid_id)).transpose()?;
         Ok(Page { after, is_ascending: false, most: limit + 1 })
     }
 
@@ -112,10 +113,10 @@ pub(crate) fn json_reply(body: &Value) -> Response<Body> {
 }
 
 /// Builds the response for one page of a list, in the format that OpenAI and Anthropic share.
-pub(crate) fn list_response(mut found: Vec<Value>, page: Page, is_turned: bool) -> Response<Body> {
+pub(crate) fn list_response(mut found: Vec<Value>, page: Page, is_reversed: bool) -> Response<Body> {
     let has_more = found.len() as u64 == page.most;
     found.truncate(found.len() - usize::from(has_more));
-    if is_turned {
+    if is_reversed {
         found.reverse();
     }
     let [first, last] = [found.first(), found.last()].map(|one| one.map(|one| one["id"].clone()));

@@ -1,4 +1,4 @@
-//! Stores file contents as fixed-size pieces, either on the disks of two nodes or in a bucket. Pieces are immutable and
+//! Stores file contents as fixed-size chunks, either on the disks of two nodes or in a bucket. Chunks are immutable and
 //! are encrypted individually.
 
 mod disk;
@@ -18,13 +18,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use store::batches::Id;
 use tokio::sync::Notify;
 
-/// The size of every piece except the last piece of a file.
+/// The size of every chunk except the last chunk of a file.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
-/// The format version of a piece.
+/// The format version of a chunk.
 const VERSION: u8 = 1;
 
-/// The numbers of the pieces that a node has, by file.
+/// The numbers of the chunks that a node has, by file.
 pub(crate) type Listing = BTreeMap<Id, BTreeSet<u64>>;
 
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(crate) struct ChunkStore {
     disk: Disk,
     group: Participant,
     bucket: Option<Bucket>,
-    /// The node from which a piece was last fetched.
+    /// The node from which a chunk was last fetched.
     source: AtomicU64,
     /// Signals that this node or another node has created a batch.
     pub(crate) news: Notify,
@@ -43,16 +43,16 @@ impl ChunkStore {
         Self { disk: Disk(folder), group, bucket, source: AtomicU64::new(0), news: Notify::new() }
     }
 
-    /// Stores a piece. `partner` is the node that stored the copy of the previous piece.
+    /// Stores a chunk. `partner` is the node that stored the copy of the previous chunk.
     pub(crate) async fn put(&self, file: Id, number: u64, data: &[u8], partner: &mut u64) -> Result<(), Error> {
         let packed = pack(file, number, data);
         if let Some(bucket) = &self.bucket {
-            return bucket.put(&chunk_name(file, number), packed).await.map_err(|why| bucket_error(&why));
+            return bucket.put(&chunk_name(file, number), packed).await.map_err(|reason| bucket_error(&reason));
         }
-        let (own, is_copied) = tokio::join!(self.disk.write(file, number, packed.clone()), async {
+        let (written, is_copied) = tokio::join!(self.disk.write(file, number, packed.clone()), async {
             self.peer_order(file, *partner).is_empty() || self.copy(file, number, &packed, partner).await
         });
-        own.map_err(|cause| {
+        written.map_err(|cause| {
             tracing::error!(%cause, "failed to write a batch file");
             Error::UploadUnwritten
         })?;
@@ -61,41 +61,41 @@ impl ChunkStore {
             .ok_or(Error::BatchesUnavailable { why: "the file could not be copied to a second node" })
     }
 
-    /// Reads a piece from the local disk, the bucket or another node. Pieces that were written before a bucket was
+    /// Reads a chunk from the local disk, the bucket or another node. Chunks that were written before a bucket was
     /// configured are still on the nodes.
     pub(crate) async fn get(&self, file: Id, number: u64) -> Result<Bytes, Error> {
         let opened = |packed: Vec<u8>| unpack(file, number, packed);
-        if let Some(piece) = self.disk.read(file, number).await.ok().and_then(opened) {
-            return Ok(piece);
+        if let Some(chunk) = self.disk.read(file, number).await.ok().and_then(opened) {
+            return Ok(chunk);
         }
         if let Some(bucket) = &self.bucket {
-            let found = bucket.get(&chunk_name(file, number)).await.map_err(|why| bucket_error(&why))?;
-            if let Some(piece) = found.and_then(|packed| opened(packed.into())) {
-                return Ok(piece);
+            let found = bucket.get(&chunk_name(file, number)).await.map_err(|reason| bucket_error(&reason))?;
+            if let Some(chunk) = found.and_then(|packed| opened(packed.into())) {
+                return Ok(chunk);
             }
         }
         for node in self.peer_order(file, self.source.load(Ordering::Relaxed)) {
-            if let Some(piece) = self.query_peer(node, GetCall(file, number), Vec::new()).await.and_then(opened) {
+            if let Some(chunk) = self.query_peer(node, GetCall(file, number), Vec::new()).await.and_then(opened) {
                 self.source.store(node, Ordering::Relaxed);
-                return Ok(piece);
+                return Ok(chunk);
             }
         }
         Err(Error::BatchesUnavailable { why: "no reachable node has the file" })
     }
 
-    /// Deletes a file, whose size can be unknown. A node that does not respond deletes its pieces later, during its own
+    /// Deletes a file, whose size can be unknown. A node that does not respond deletes its chunks later, during its own
     /// cleanup.
     pub(crate) async fn purge(&self, file: Id, bytes: Option<u64>) -> Result<(), Error> {
         if let Some(bucket) = &self.bucket {
             let mut count = bytes.map_or(0, |bytes| bytes.div_ceil(CHUNK_BYTES as u64));
             while bytes.is_none()
-                && bucket.get(&chunk_name(file, count)).await.map_err(|why| bucket_error(&why))?.is_some()
+                && bucket.get(&chunk_name(file, count)).await.map_err(|reason| bucket_error(&reason))?.is_some()
             {
                 count += 1;
             }
-            // Delete in reverse order, so that an interrupted purge can find the remaining pieces.
+            // Delete in reverse order, so that an interrupted purge can find the remaining chunks.
             for number in (0..count).rev() {
-                bucket.delete(&chunk_name(file, number)).await.map_err(|why| bucket_error(&why))?;
+                bucket.delete(&chunk_name(file, number)).await.map_err(|reason| bucket_error(&reason))?;
             }
         }
         self.remove_local(file).await;
@@ -109,7 +109,7 @@ impl ChunkStore {
         }
     }
 
-    /// Returns the files of which this node has any pieces.
+    /// Returns the files of which this node has any chunks.
     pub(crate) async fn local_files(&self) -> Vec<Id> {
         self.disk.files().await.unwrap_or_default()
     }
@@ -125,22 +125,22 @@ impl ChunkStore {
         self.query_peers(PresentCall).await.into_keys().collect()
     }
 
-    /// Copies each local piece that no responding node has to another node. Returns whether all pieces now have a
+    /// Copies each local chunk that no responding node has to another node. Returns whether all chunks now have a
     /// second copy.
     pub(crate) async fn repair_copies(&self) -> bool {
-        let Ok(own) = self.disk.listing().await else { return false };
-        let theirs: Vec<Listing> = self.query_peers(ListCall).await.into_values().collect();
+        let Ok(local) = self.disk.listing().await else { return false };
+        let remote: Vec<Listing> = self.query_peers(ListCall).await.into_values().collect();
         let mut partner = 0;
-        let mut is_whole = true;
-        for (file, numbers) in own {
+        let mut is_complete = true;
+        for (file, numbers) in local {
             let is_there =
-                |number: &u64| theirs.iter().any(|has| has.get(&file).is_some_and(|has| has.contains(number)));
+                |number: &u64| remote.iter().any(|has| has.get(&file).is_some_and(|has| has.contains(number)));
             for number in numbers.into_iter().filter(|number| !is_there(number)) {
                 let Ok(packed) = self.disk.read(file, number).await else { continue };
-                is_whole &= self.copy(file, number, &packed, &mut partner).await;
+                is_complete &= self.copy(file, number, &packed, &mut partner).await;
             }
         }
-        is_whole
+        is_complete
     }
 
     async fn copy(&self, file: Id, number: u64, packed: &[u8], partner: &mut u64) -> bool {
@@ -155,20 +155,20 @@ impl ChunkStore {
 
     /// Returns the other cluster members, starting with `first`. The order of the rest depends on the file.
     fn peer_order(&self, file: Id, first: u64) -> Vec<u64> {
-        let own = self.group.identity().node_id;
+        let own_id = self.group.identity().node_id;
         let mut others: Vec<u64> =
-            self.group.members().iter().map(|member| member.id).filter(|&id| id != own).collect();
-        let turn = usize::from(file[5] ^ file[15]).checked_rem(others.len()).unwrap_or(0);
-        others.rotate_left(turn);
+            self.group.members().iter().map(|member| member.id).filter(|&id| id != own_id).collect();
+        let offset = usize::from(file[5] ^ file[15]).checked_rem(others.len()).unwrap_or(0);
+        others.rotate_left(offset);
         others.sort_by_key(|&node| node != first);
         others
     }
 
-    async fn query_peers<C: FileCall>(&self, question: C) -> BTreeMap<u64, C::Response> {
+    async fn query_peers<C: FileCall>(&self, request: C) -> BTreeMap<u64, C::Response> {
         let others = self.peer_order(Id::default(), 0).into_iter();
-        let answers =
-            others.map(|node| async move { Some((node, self.query_peer(node, question, Vec::new()).await?)) });
-        join_all(answers).await.into_iter().flatten().collect()
+        let responses =
+            others.map(|node| async move { Some((node, self.query_peer(node, request, Vec::new()).await?)) });
+        join_all(responses).await.into_iter().flatten().collect()
     }
 }
 
@@ -181,7 +181,7 @@ fn chunk_name(file: Id, number: u64) -> String {
     format!("{}/{number}", hex::encode(file))
 }
 
-/// Encodes a piece as the version, a 4-byte little-endian CRC-32 of the data, and the data. The whole piece is
+/// Encodes a chunk as the version, a 4-byte little-endian CRC-32 of the data, and the data. The whole chunk is
 /// encrypted if the node has an encryption key.
 fn pack(file: Id, number: u64, data: &[u8]) -> Bytes {
     let checked = [&[VERSION][..], &crc32fast::hash(data).to_le_bytes(), data].concat();

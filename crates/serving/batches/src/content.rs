@@ -14,7 +14,7 @@ use store::batches::{File, Id};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
-/// The number of pieces that a [`Reader`] caches.
+/// The number of chunks that a [`Reader`] caches.
 const CACHED_CHUNKS: usize = 3;
 
 /// A file that is being written. Dropping the writer causes the file to be purged.
@@ -50,7 +50,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the buffered data as a piece.
+    /// Writes the buffered data as a chunk.
     pub(crate) async fn flush(&mut self) -> Result<(), Error> {
         if !self.pending.is_empty() {
             self.shared.pieces.put(self.file.id, self.pieces, &self.pending, &mut self.partner).await?;
@@ -83,15 +83,15 @@ impl Drop for Writer {
 
 /// Returns a response that streams a whole file.
 ///
-/// The first piece is read in advance, so that an unreadable file produces an error instead of a truncated response.
-pub(crate) async fn download_response(pieces: &Arc<ChunkStore>, file: &File) -> Result<Response<Body>, Error> {
-    let pieces = pieces.clone();
+/// The first chunk is read in advance, so that an unreadable file produces an error instead of a truncated response.
+pub(crate) async fn download_response(chunk_store: &Arc<ChunkStore>, file: &File) -> Result<Response<Body>, Error> {
+    let chunk_store = chunk_store.clone();
     let id = file.id;
     let count = file.bytes.div_ceil(CHUNK_BYTES as u64);
-    let first = if count > 0 { pieces.get(id, 0).await? } else { Bytes::new() };
+    let first = if count > 0 { chunk_store.get(id, 0).await? } else { Bytes::new() };
     let rest = stream::iter(1..count).then(move |number| {
-        let pieces = pieces.clone();
-        async move { pieces.get(id, number).await }
+        let chunk_store = chunk_store.clone();
+        async move { chunk_store.get(id, number).await }
     });
     let mut response = Response::new(Body::from_stream(stream::iter([Ok(first)]).chain(rest)));
     let headers = response.headers_mut();
@@ -110,11 +110,11 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(pieces: Arc<ChunkStore>, file: Id) -> Self {
-        Self { pieces, file, latest: Mutex::default() }
+    pub(crate) fn new(chunk_store: Arc<ChunkStore>, file: Id) -> Self {
+        Self { pieces: chunk_store, file, latest: Mutex::default() }
     }
 
-    /// Reads a byte range into a new buffer, so that a waiting line does not keep a whole piece in memory.
+    /// Reads a byte range into a new buffer, so that a waiting line does not keep a whole chunk in memory.
     pub(crate) async fn read(&self, start: u64, bytes: u64) -> Result<Bytes, Error> {
         let length = usize::try_from(bytes).map_err(|_| Error::Internal)?;
         let mut read = Vec::with_capacity(length);
@@ -123,16 +123,16 @@ impl Reader {
             let at = start + read.len() as u64;
             let number = at / CHUNK_BYTES as u64;
             let within = (at % CHUNK_BYTES as u64) as usize;
-            let piece = match latest.iter().find(|(known, _)| *known == number) {
-                Some((_, piece)) => piece.clone(),
+            let chunk = match latest.iter().find(|(known, _)| *known == number) {
+                Some((_, chunk)) => chunk.clone(),
                 None => {
-                    let piece = self.pieces.get(self.file, number).await?;
-                    latest.push_front((number, piece.clone()));
+                    let chunk = self.pieces.get(self.file, number).await?;
+                    latest.push_front((number, chunk.clone()));
                     latest.truncate(CACHED_CHUNKS);
-                    piece
+                    chunk
                 }
             };
-            let part = piece.get(within..).filter(|part| !part.is_empty()).ok_or(Error::Internal)?;
+            let part = chunk.get(within..).filter(|part| !part.is_empty()).ok_or(Error::Internal)?;
             read.extend_from_slice(&part[..part.len().min(length - read.len())]);
         }
         Ok(read.into())

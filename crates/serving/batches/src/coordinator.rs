@@ -19,7 +19,8 @@ use tokio::time::Instant;
 /// The number of past weeks that a forecast uses.
 const HISTORY_WEEKS: u64 = 4;
 
-/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span `THROUGHPUT_WINDOW_MIN`.
+/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span
+/// `THROUGHPUT_WINDOW_MIN`.
 const THROUGHPUT_WINDOW: Duration = Duration::from_secs(300);
 const THROUGHPUT_WINDOW_MIN: Duration = Duration::from_secs(2);
 
@@ -47,13 +48,15 @@ pub(crate) async fn run(work: &BatchWork) {
     let jobs = work.shared.app.jobs();
     let checks = jobs.reporter(Job::new("batch-progress").uses_database());
     let finalization = jobs.reporter(Job::new("batch-finalization").uses_database());
-    let mut tender = Coordinator::default();
+    let mut coordinator = Coordinator::default();
     let mut turns = work.progress.subscribe();
     let mut pause = FIRST_RETRY;
     while turns.changed().await.is_ok() {
         let batch = Batch { progress: turns.borrow_and_update().clone(), ..work.batch.clone() };
-        let mut outcome =
-            tender.check_batch(work, &batch).await.map_err(|error| format!("cannot update {}: {error}", batch.name()));
+        let mut outcome = coordinator
+            .check_batch(work, &batch)
+            .await
+            .map_err(|error| format!("cannot update {}: {error}", batch.name()));
         checks.report(&outcome);
         if batch.progress.finalizing_at.is_none() || !is_lead_worker(work, &batch.progress) {
             finalization.skip();
@@ -101,7 +104,7 @@ impl Coordinator {
     async fn detect_dead_workers(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
         let workers = &batch.progress.workers;
         let now = Instant::now();
-        if self.looked.replace(now).is_none_or(|looked| now - looked > LEASE) {
+        if self.looked.replace(now).is_none_or(|last_check_at| now - last_check_at > LEASE) {
             self.beats.clear();
         }
         self.beats.retain(|worker, (beat, _)| workers.get(worker).is_some_and(|known| known.beat == *beat));
@@ -140,7 +143,7 @@ impl Coordinator {
         let shared = &work.shared;
         let progress = &batch.progress;
         let limits = Limits::for_model(&shared.app, &batch.model);
-        let pace = self.throughput();
+        let throughput = self.throughput();
         let now = now();
         let (first_hour, weeks) = match &self.history {
             Some(history) => history,
@@ -155,7 +158,7 @@ impl Coordinator {
             first_hour: *first_hour,
             of_caller: Limits::for_caller(work.state().tenants.as_deref().unwrap_or_default()),
             limits,
-            pace,
+            pace: throughput,
         };
         let here = outlook.forecast();
         let is_recalled =
@@ -215,7 +218,7 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let short = money.zip(batch.remaining_cost()).filter(|((_, money), rest)| rest > money);
     let problem = short.map(|((scope, money), rest)| {
         let totals = &batch.progress.totals;
-        let whose = match scope.kind {
+        let owner = match scope.kind {
             ScopeKind::Key => "your API key".to_owned(),
             ScopeKind::User => {
                 caller.user_name().map_or_else(|| "your user account".to_owned(), |name| format!("user \"{name}\""))
@@ -226,7 +229,7 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
             ScopeKind::Session => "its session".to_owned(),
         };
         let message = format!(
-            "This batch would cost about {}, but the budget of {whose} has only {} left for it. Results are \
+            "This batch would cost about {}, but the budget of {owner} has only {} left for it. Results are \
              available for the first {}, which cost {}. Submit the remaining requests after the budget resets or is \
              raised.",
             base::format::money(totals.cost.saturating_add(rest)),

@@ -25,14 +25,14 @@ const INHERITED_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-versio
 
 /// Validates the creating request and builds a batch from it, before the input file is read.
 pub(crate) async fn prepare(
-    asked: &BatchApiRequest,
+    request: &BatchApiRequest,
     dialect: Dialect,
     route: &Route,
     terms: BatchParams,
     window_us: u64,
 ) -> Result<Batch, Error> {
-    let caller = &asked.caller;
-    let headers = &asked.head.headers;
+    let caller = &request.caller;
+    let headers = &request.head.headers;
     let group = RouteGroup::for_route(route);
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
@@ -48,63 +48,63 @@ pub(crate) async fn prepare(
         ));
     }
     let BatchParams { parent_session, budget_nano_usd, tokens, .. } = RequestedSession::read_batch_terms(headers)?;
-    asked.check_storage_limit().await?;
-    if asked.shared.store.count_open(caller.key_id).await.map_err(database_error)? >= OPEN_MAX {
+    request.check_storage_limit().await?;
+    if request.shared.store.count_open(caller.key_id).await.map_err(database_error)? >= OPEN_MAX {
         let problem = format!(
             "This API key already has {OPEN_MAX} batches in progress, and cannot start more. Wait for a batch to \
              finish, or cancel one."
         );
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
-    let kept = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
-    let id = asked.shared.app.ids.next().0;
+    let inherited = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
+    let id = request.shared.app.ids.next().0;
     let created_at = now();
     let terms = BatchParams {
         expires_at: created_at + window_us,
-        headers: kept.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
+        headers: inherited.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
         budget_nano_usd,
         tokens,
         // Keep the parent session, or an agent could use a batch to bypass its session budget.
         parent_session: parent_session.filter(|_| caller.session.is_some()),
         ..terms
     };
-    Ok(Batch { id, owner: asked.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })
+    Ok(Batch { id, owner: request.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })
 }
 
-/// Feeds the next piece of a file to `reader` on a blocking thread.
-pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputReader, Error> {
+/// Feeds the next chunk of a file to `reader` on a blocking thread.
+pub(crate) async fn feed(mut reader: InputReader, chunk: Bytes) -> Result<InputReader, Error> {
     run_blocking(move || {
-        reader.feed(&piece);
+        reader.feed(&chunk);
         reader
     })
     .await
 }
 
 /// Finishes parsing the input, and adds validation errors for models that the caller cannot use.
-pub(crate) async fn validate_input(asked: &BatchApiRequest, reader: InputReader) -> Result<Input, Error> {
-    let app = &asked.shared.app;
+pub(crate) async fn validate_input(request: &BatchApiRequest, reader: InputReader) -> Result<Input, Error> {
+    let app = &request.shared.app;
     let mut input = run_blocking(move || reader.finish()).await?;
     if input.models.keys().any(|model| app.pools.find(model).is_none()) {
         app.catch_up_models().await;
     }
-    let refused = input.models.iter().filter_map(|(model, &line)| {
-        let failure = envelope::failure(&api::batches::find_model(app, &asked.caller, model).err()?);
+    let rejected = input.models.iter().filter_map(|(model, &line)| {
+        let failure = envelope::failure(&api::batches::find_model(app, &request.caller, model).err()?);
         let code = failure.code.unwrap_or_default();
         let param = Some("model".to_owned());
         Some(Problem { code, message: failure.message, line: Some(line), param })
     });
-    input.problems.extend(refused.take(10));
+    input.problems.extend(rejected.take(10));
     Ok(input)
 }
 
 /// Stores the batch and notifies all nodes to start it. A batch whose input has validation errors is stored as failed.
 pub(crate) async fn complete(
-    asked: &BatchApiRequest,
+    request: &BatchApiRequest,
     mut batch: Batch,
     file: Id,
     mut input: Input,
 ) -> Result<Batch, Error> {
-    let shared = &asked.shared;
+    let shared = &request.shared;
     (batch.input_file, batch.model) = (file, std::mem::take(&mut input.model));
     if !input.problems.is_empty() {
         batch.progress.close(EndReason::Failed, batch.created_at);
@@ -116,23 +116,23 @@ pub(crate) async fn complete(
     (batch.terms.lines, batch.terms.bytes) =
         (input.lines.len() as u64, input.lines.iter().map(|line| line.bytes).sum());
     let admission = &shared.app.admission;
-    let session = admission.batch_session(&asked.caller, &batch).await?;
+    let session = admission.batch_session(&request.caller, &batch).await?;
     if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
-        let why = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
+        let reason = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
             X-Tokligence-Session-Budget-Usd and X-Tokligence-Session-Tokens headers.";
-        return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", why));
+        return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", reason));
     }
-    let mut tenants = crate::work::tenants(&shared.app, &asked.caller, &batch.model).to_vec();
+    let mut tenants = crate::work::tenants(&shared.app, &request.caller, &batch.model).to_vec();
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     batch.session = session.and_then(|session| Some(session.tenants.first()?.scope.id));
     batch.progress.is_judged =
         batch.terms.budget_nano_usd.is_none() && admission.budget_within(&tenants, Duration::ZERO).is_none();
     if input.models.len() == 1 {
-        batch.progress.service = provider_batch::eligible_target(shared, &asked.caller, &batch, &tenants);
+        batch.progress.service = provider_batch::eligible_target(shared, &request.caller, &batch, &tenants);
     }
     shared.store.create(&batch, &input.lines, None).await.map_err(database_error)?;
-    tracing::info!(batch = batch.name(), key = &*asked.caller.key_prefix, lines = batch.terms.lines, "batch started");
-    let pieces = shared.pieces.clone();
-    tokio::spawn(async move { pieces.announce().await });
+    tracing::info!(batch = batch.name(), key = &*request.caller.key_prefix, lines = batch.terms.lines, "batch started");
+    let chunk_store = shared.pieces.clone();
+    tokio::spawn(async move { chunk_store.announce().await });
     Ok(batch)
 }

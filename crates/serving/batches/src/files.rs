@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{File, Id, Page};
 use store::identity::parse_id;
 
-/// The purpose of a batch's input file. `OUTPUT` is the purpose of its result files.
+/// The purpose of a batch's input file. `OUTPUT_PURPOSE` is the purpose of its result files.
 pub(crate) const INPUT_PURPOSE: &str = "batch";
 pub(crate) const OUTPUT_PURPOSE: &str = "batch_output";
 
@@ -37,17 +37,17 @@ fn parse_file_id(name: &str) -> Option<Id> {
     parse_id(name.strip_prefix("file-")?)
 }
 
-pub(crate) async fn upload(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
-    let shared = &asked.shared;
-    let headers = &asked.head.headers;
-    let boundary = headers.get(CONTENT_TYPE).and_then(|said| multer::parse_boundary(said.to_str().ok()?).ok());
-    let no_form = || {
+pub(crate) async fn upload(request: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
+    let shared = &request.shared;
+    let headers = &request.head.headers;
+    let boundary = headers.get(CONTENT_TYPE).and_then(|value| multer::parse_boundary(value.to_str().ok()?).ok());
+    let not_a_form = || {
         Error::invalid(
             "file",
             "Send the upload as multipart/form-data with one `file` field and `purpose` set to `batch`.",
         )
     };
-    let boundary = boundary.ok_or_else(no_form)?;
+    let boundary = boundary.ok_or_else(not_a_form)?;
     let unparsed = Arc::new(AtomicUsize::new(0));
     let too_large = || Error::BodyTooLarge { limit: File::BYTES_MAX as usize };
     let chunks =
@@ -56,7 +56,7 @@ pub(crate) async fn upload(asked: &BatchApiRequest, body: Body) -> Result<Respon
         chunks.map_err(|error| if matches!(error, Error::BodyTooLarge { .. }) { too_large() } else { error })?,
         boundary,
     );
-    asked.check_storage_limit().await?;
+    request.check_storage_limit().await?;
     let mut writer = None;
     let mut fields = BTreeMap::new();
     for _ in 0..FIELDS_MAX {
@@ -73,9 +73,9 @@ pub(crate) async fn upload(asked: &BatchApiRequest, body: Body) -> Result<Respon
             continue;
         }
         if writer.is_some() {
-            return Err(no_form());
+            return Err(not_a_form());
         }
-        let writer = writer.insert(Writer::create(shared, asked.owner, asked.caller.key_id).await?);
+        let writer = writer.insert(Writer::create(shared, request.owner, request.caller.key_id).await?);
         writer.file.filename = field.file_name().unwrap_or("upload").chars().take(NAME_CHARS_MAX).collect();
         while let Some(chunk) = field.chunk().await.map_err(multipart_error)? {
             unparsed.store(0, Ordering::Relaxed);
@@ -85,9 +85,9 @@ pub(crate) async fn upload(asked: &BatchApiRequest, body: Body) -> Result<Respon
             writer.add(&chunk).await?;
         }
     }
-    let mut writer = writer.filter(|_| fields.contains_key("purpose")).ok_or_else(no_form)?;
+    let mut writer = writer.filter(|_| fields.contains_key("purpose")).ok_or_else(not_a_form)?;
     let seconds = fields.get("expires_after[seconds]").map(|seconds| seconds.parse().unwrap_or(0));
-    writer.file.expires_at = writer.file.created_at + file_retention_us(asked, "expires_after", seconds)?;
+    writer.file.expires_at = writer.file.created_at + file_retention_us(request, "expires_after", seconds)?;
     writer.file.purpose = INPUT_PURPOSE.to_owned();
     writer.flush().await?;
     shared.store.complete_file(&writer.file).await.map_err(database_error)?;
@@ -101,49 +101,49 @@ fn check_purpose(purpose: &str) -> Result<(), Error> {
 
 /// Returns the retention time of a file, which is the client's requested `seconds` capped at the configured retention.
 pub(crate) fn file_retention_us(
-    asked: &BatchApiRequest,
+    request: &BatchApiRequest,
     member: &'static str,
     seconds: Option<u64>,
 ) -> Result<u64, Error> {
-    let wished = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
-    if wished < HOUR_US {
+    let requested = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
+    if requested < HOUR_US {
         return Err(Error::invalid(member, format!("`{member}.seconds` must be at least 3600 (one hour).")));
     }
-    Ok(wished.min(asked.shared.retention_us()))
+    Ok(requested.min(request.shared.retention_us()))
 }
 
-pub(crate) async fn list_files(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
+pub(crate) async fn list_files(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
     let page = Page {
-        is_ascending: asked.parameter("order") == Some("asc"),
-        ..asked.page("after", parse_file_id, [10_000; 2])?
+        is_ascending: request.parameter("order") == Some("asc"),
+        ..request.page("after", parse_file_id, [10_000; 2])?
     };
     let is_wanted =
-        |purpose| if asked.parameter("purpose").is_none_or(|wanted| wanted == purpose) { purpose } else { "" };
+        |purpose| if request.parameter("purpose").is_none_or(|wanted| wanted == purpose) { purpose } else { "" };
     let found =
-        asked.shared.store.files(asked.owner, [INPUT_PURPOSE, OUTPUT_PURPOSE].map(is_wanted), page, now()).await;
+        request.shared.store.files(request.owner, [INPUT_PURPOSE, OUTPUT_PURPOSE].map(is_wanted), page, now()).await;
     Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, false))
 }
 
-pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    Ok(json_reply(&to_json(&find(asked, &asked.id).await?)))
+pub(crate) async fn retrieve(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&find(request, &request.id).await?)))
 }
 
-pub(crate) async fn content(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    content::download_response(&asked.shared.pieces, &find(asked, &asked.id).await?).await
+pub(crate) async fn content(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    content::download_response(&request.shared.pieces, &find(request, &request.id).await?).await
 }
 
 /// Deletes a file. A batch that is reading the file continues to run.
-pub(crate) async fn delete(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    let file = find(asked, &asked.id).await?;
-    asked.shared.store.expire_file(file.id).await.map_err(database_error)?;
-    asked.shared.sweep.notify_one();
+pub(crate) async fn delete(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let file = find(request, &request.id).await?;
+    request.shared.store.expire_file(file.id).await.map_err(database_error)?;
+    request.shared.sweep.notify_one();
     Ok(json_reply(&json!({ "id": format_file_id(file.id), "object": "file", "deleted": true })))
 }
 
 /// Loads one of the caller's files. Another owner's file is reported as not found.
-pub(crate) async fn find(asked: &BatchApiRequest, name: &str) -> Result<File, Error> {
+pub(crate) async fn find(request: &BatchApiRequest, name: &str) -> Result<File, Error> {
     let unknown = || Error::UnknownObject { what: "file", id: name.to_owned() };
-    let found = asked.shared.store.file(asked.owner, parse_file_id(name).ok_or_else(unknown)?, now()).await;
+    let found = request.shared.store.file(request.owner, parse_file_id(name).ok_or_else(unknown)?, now()).await;
     found
         .map_err(database_error)?
         .filter(|file| [INPUT_PURPOSE, OUTPUT_PURPOSE].contains(&&*file.purpose))

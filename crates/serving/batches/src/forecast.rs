@@ -20,8 +20,8 @@ const BYTES_PER_TOKEN: f64 = 4.0;
 const DEFAULT_OUTPUT_TOKENS: f64 = 256.0;
 const DEFAULT_LINE_SECONDS: f64 = 5.0;
 
-/// The half-life of today's deviation from past weeks, in hours. `HALF_LIFE_H` is the most likely value, and `HALF_LIFE_H_MIN`
-/// is the lowest.
+/// The half-life of today's deviation from past weeks, in hours. `HALF_LIFE_H` is the most likely value, and
+/// `HALF_LIFE_H_MIN` is the lowest.
 const HALF_LIFE_H: f64 = 3.0;
 const HALF_LIFE_H_MIN: f64 = 1.0;
 
@@ -36,20 +36,22 @@ impl Limits {
     /// Returns the limits of a model's pool, or the combined limits of its targets or replicas if those are lower.
     pub(crate) fn for_model(app: &App, model: &str) -> Self {
         let Some(found) = app.pools.find(model) else { return Self::NONE };
-        let of = |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::from_pool_limits(&limits));
-        let of_targets = found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, of));
+        let pool_limits =
+            |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::from_pool_limits(&limits));
+        let of_targets =
+            found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, pool_limits));
         let together = of_targets.reduce(|sum, one| sum.combine(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
         let slots = found.pool.replicas.as_ref().map(|_| app.replicas.slots(&found.pool.label).max(1));
         let of_replicas = Self::from_pool_limits(&PoolLimits { concurrent: slots, ..PoolLimits::default() });
-        of(&found.pool.label).combine(together, f64::min).combine(of_replicas, f64::min)
+        pool_limits(&found.pool.label).combine(together, f64::min).combine(of_replicas, f64::min)
     }
 
     /// Returns the lowest rate and concurrency limits among a caller's tenants.
     pub(crate) fn for_caller(tenants: &[TenantLimits]) -> Self {
-        let of = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
+        let tenant_limits = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
             Self::from_pool_limits(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
         };
-        tenants.iter().map(of).fold(Self::NONE, |least, one| least.combine(one, f64::min))
+        tenants.iter().map(tenant_limits).fold(Self::NONE, |lowest, one| lowest.combine(one, f64::min))
     }
 
     fn from_pool_limits(limits: &PoolLimits) -> Self {
@@ -57,7 +59,13 @@ impl Limits {
             limit.map_or(f64::INFINITY, |limit| limit.rate.units as f64 * SECOND_US as f64 / limit.rate.per_us as f64)
         };
         let [tokens, requests, input, output] = limits.rates().map(each_second);
-        Self([tokens, requests, input, output, limits.concurrent.map_or(f64::INFINITY, |most| most as f64)])
+        Self([
+            tokens,
+            requests,
+            input,
+            output,
+            limits.concurrent.map_or(f64::INFINITY, |concurrency| concurrency as f64),
+        ])
     }
 
     fn combine(self, other: Self, both: impl Fn(f64, f64) -> f64) -> Self {
@@ -115,7 +123,7 @@ pub(crate) struct ForecastInput<'a> {
     /// The number of lines without a result.
     pub(crate) rest: u64,
     pub(crate) line: LineSize,
-    /// The limits of the model. `of_caller` has the limits of the batch's key, user and team.
+    /// The limits of the model. `caller_limits` has the limits of the batch's key, user and team.
     pub(crate) limits: Limits,
     pub(crate) of_caller: Limits,
     /// The number of lines that the whole cluster runs concurrently.
@@ -129,43 +137,49 @@ pub(crate) struct ForecastInput<'a> {
 
 impl ForecastInput<'_> {
     pub(crate) fn forecast(&self) -> Forecast {
-        let nobody = [Vec::new()];
-        let weeks = if self.weeks.is_empty() { &nobody[..] } else { self.weeks };
+        let no_history = [Vec::new()];
+        let weeks = if self.weeks.is_empty() { &no_history[..] } else { self.weeks };
         // Without history, assume that the current throughput continues.
-        let fades = if self.weeks.is_empty() { f64::INFINITY } else { HALF_LIFE_H };
-        let mut likely: Vec<u64> = weeks.iter().map(|week| self.remaining_us(week, fades)).collect();
+        let half_life_h = if self.weeks.is_empty() { f64::INFINITY } else { HALF_LIFE_H };
+        let mut likely: Vec<u64> = weeks.iter().map(|week| self.remaining_us(week, half_life_h)).collect();
         likely.sort_unstable();
         let likely = (likely[likely.len() / 2] + likely[(likely.len() - 1) / 2]) / 2;
         let soon = if self.limits.is_none() { f64::INFINITY } else { HALF_LIFE_H_MIN };
-        let all = weeks.iter().flat_map(|week| [soon, f64::INFINITY].map(|fades| self.remaining_us(week, fades)));
-        let (least, most) = all.fold((likely, likely), |(least, most), one| (least.min(one), most.max(one)));
+        let all =
+            weeks.iter().flat_map(|week| [soon, f64::INFINITY].map(|half_life_h| self.remaining_us(week, half_life_h)));
+        let (shortest, longest) =
+            all.fold((likely, likely), |(shortest, longest), one| (shortest.min(one), longest.max(one)));
         let spread = if self.line.is_guess { 2.0 } else { 1.2 };
         let at = |us: f64| self.now + (us as u64).min(HORIZON_US);
         // Add the duration of the last line.
         let last = self.line.seconds * SECOND_US as f64;
         Forecast {
-            earliest: at(least as f64 / spread),
+            earliest: at(shortest as f64 / spread),
             likely: at(likely as f64 + last),
-            latest: at((most as f64 + last) * spread + 2.0 * SECOND_US as f64),
+            latest: at((longest as f64 + last) * spread + 2.0 * SECOND_US as f64),
             weeks: self.weeks.len() as u64,
         }
     }
 
     /// Returns the time that the remaining lines take if interactive traffic is the same as in `week`.
-    fn remaining_us(&self, week: &[HourlyUsage], fades_h: f64) -> u64 {
+    fn remaining_us(&self, week: &[HourlyUsage], half_life_h: f64) -> u64 {
         let all = self.spare_line_rate(HourlyUsage::default()).max(f64::MIN_POSITIVE);
         let free_at = |at: u64| {
             let hour = usize::try_from((at / HOUR_US).saturating_sub(self.first_hour)).unwrap_or(0);
             let used = hour.checked_rem(week.len()).map(|hour| week[hour]).unwrap_or_default();
             self.spare_line_rate(used).max(all * FREE_FRACTION_MIN)
         };
-        let pace = self.pace.filter(|_| !self.line.is_guess);
-        let correction = pace.map_or(1.0, |pace| if pace > 0.0 { pace / free_at(self.now) } else { FREE_FRACTION_MIN });
+        let throughput = self.pace.filter(|_| !self.line.is_guess);
+        let correction =
+            throughput.map_or(
+                1.0,
+                |throughput| if throughput > 0.0 { throughput / free_at(self.now) } else { FREE_FRACTION_MIN },
+            );
         let mut rest = self.rest as f64;
         let mut gone = 0;
         while gone < HORIZON_US {
             let at = self.now + gone;
-            let left = 0.5_f64.powf(gone as f64 / HOUR_US as f64 / fades_h);
+            let left = 0.5_f64.powf(gone as f64 / HOUR_US as f64 / half_life_h);
             let rate = (free_at(at) * correction.powf(left)).min(all) / SECOND_US as f64;
             let step = STEP_US - at % STEP_US;
             if rate * step as f64 >= rest {
@@ -188,7 +202,8 @@ impl ForecastInput<'_> {
             [(read + written, input + output), (calls, 1.0), (read, input), (written, output), (in_flight, seconds)];
         let limits = self.limits.0.into_iter().zip(self.of_caller.0);
         let fitting = limits.zip(each).filter(|(_, (_, line))| *line > 0.0);
-        let fitting = fitting.map(|((limit, own), (people, line))| (limit - people).clamp(0.0, own) / line);
+        let fitting = fitting
+            .map(|((limit, caller_limit), (interactive, line))| (limit - interactive).clamp(0.0, caller_limit) / line);
         fitting.fold(self.at_once as f64 / seconds, f64::min)
     }
 }

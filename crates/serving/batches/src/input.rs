@@ -1,4 +1,4 @@
-//! Parses and validates the lines of a batch input file as its pieces arrive.
+//! Parses and validates the lines of a batch input file as its chunks arrive.
 //!
 //! This module performs no I/O. The request pipeline decides whether a model accepts a line when the line runs.
 
@@ -71,10 +71,10 @@ pub(crate) struct InputReader {
     line_max: usize,
     input: Input,
     custom_ids: HashSet<String>,
-    /// The number of bytes read so far. `number` is the current line number, starting at 1.
+    /// The number of bytes read so far. `line_number` is the current line number, starting at 1.
     position: u64,
     number: u64,
-    /// The current line, which begins at offset `start`.
+    /// The current line, which begins at offset `line_start`.
     line: Vec<u8>,
     start: u64,
     is_over: bool,
@@ -119,18 +119,18 @@ impl InputReader {
             }
         }
         while !bytes.is_empty() && !self.is_over {
-            let (read, is_whole) = match self.dialect {
+            let (read, is_complete) = match self.dialect {
                 Dialect::Openai => self.consume_line(bytes),
                 Dialect::Anthropic => self.consume_list_item(bytes),
             };
             (bytes, self.position) = (&bytes[read..], self.position + read as u64);
             if self.line.len() > self.line_max {
-                let why = format!(
+                let reason = format!(
                     "This request exceeds the limit of {} bytes (`http.max_body_bytes`).",
                     base::format::count(self.line_max as u64)
                 );
-                self.stop_with_error("request_too_large", why);
-            } else if is_whole {
+                self.stop_with_error("request_too_large", reason);
+            } else if is_complete {
                 self.end_line();
             }
         }
@@ -242,10 +242,10 @@ impl InputReader {
         let member = if self.dialect == Dialect::Openai { "body" } else { "params" };
         let missing =
             |name| ("missing_required_parameter", Some(name), format!("Missing required parameter: '{name}'."));
-        let no_json = |why: &str| {
+        let no_json = |reason: &str| {
             let message = format!(
                 "This line is not a valid request ({}). Each line must contain one complete JSON object.",
-                truncate_input(why)
+                truncate_input(reason)
             );
             ("invalid_json_line", None, message)
         };

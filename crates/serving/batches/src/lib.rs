@@ -1,9 +1,9 @@
 //! Runs batches and stores their files (decisions 0047 and 0048).
 //!
-//! A client's file is stored by `pieces` and parsed by `input`, and `create` turns it into a batch. Each node runs a
-//! `worker` for the batch, which claims lines from the database. The worker sends each line through the request
-//! pipeline (`line`), which can pass it on to a provider's batch API (`service`). The `tender` handles the work that is
-//! done once per batch: the cost estimate, the `forecast` and the `results` files.
+//! A client's file is stored by `chunk_store` and parsed by `input`, and `create` turns it into a batch. Each node runs
+//! a `worker` for the batch, which claims lines from the database. The worker sends each line through the request
+//! pipeline (`line`), which can pass it on to a provider's batch API (`provider_batch`). The `coordinator` handles the
+//! work that is done once per batch: the cost estimate, the `forecast` and the `results` files.
 
 mod anthropic;
 mod api_request;

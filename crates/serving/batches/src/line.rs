@@ -35,7 +35,8 @@ const FAILURES_MAX: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// The time without a leader after which a node leaves its lines to the other nodes for the duration `NO_LEADER_BACKOFF`.
+/// The time without a leader after which a node leaves its lines to the other nodes for the duration
+/// `NO_LEADER_BACKOFF`.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 const NO_LEADER_BACKOFF: Duration = Duration::from_secs(3);
 
@@ -54,8 +55,8 @@ enum NextAction {
     Pause(String),
 }
 
-pub(crate) async fn run(slot: Arc<LineSlot>, service: Arc<BatchSubmitter>) {
-    let tries = AssertUnwindSafe(retry_until_result(&slot, &service)).catch_unwind();
+pub(crate) async fn run(slot: Arc<LineSlot>, submitter: Arc<BatchSubmitter>) {
+    let tries = AssertUnwindSafe(retry_until_result(&slot, &submitter)).catch_unwind();
     let outcome = tokio::select! {
         biased;
         () = slot.await_release() => Some(Outcome::GivenBack),
@@ -71,7 +72,7 @@ pub(crate) async fn run(slot: Arc<LineSlot>, service: Arc<BatchSubmitter>) {
     slot.end(outcome);
 }
 
-async fn retry_until_result(slot: &Arc<LineSlot>, service: &Arc<BatchSubmitter>) -> Outcome {
+async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter>) -> Outcome {
     let work = &slot.work;
     let mut failures = 0;
     let mut leaderless = None;
@@ -82,7 +83,7 @@ async fn retry_until_result(slot: &Arc<LineSlot>, service: &Arc<BatchSubmitter>)
         let is_unanswered = Arc::new(AtomicBool::new(false));
         let line = LineAttempt {
             slot: slot.clone(),
-            service: service.clone(),
+            service: submitter.clone(),
             session: None,
             target,
             checked: CheckedPolicy::default(),
@@ -107,7 +108,7 @@ async fn retry_until_result(slot: &Arc<LineSlot>, service: &Arc<BatchSubmitter>)
         slot.set_stage(Stage::Asking);
         leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == NextAction::NoLeader);
         match next {
-            NextAction::Pause(why) => pause(slot, why).await,
+            NextAction::Pause(reason) => pause(slot, reason).await,
             NextAction::NoLeader if leaderless.is_some_and(|since| since.elapsed() > NO_LEADER_TIMEOUT) => {
                 work.state().resting = Some(Instant::now() + NO_LEADER_BACKOFF);
                 return Outcome::GivenBack;
@@ -137,7 +138,7 @@ async fn run_attempt(
     let work = &slot.work;
     let app = &*slot.work.shared.app;
     let route = route.ok_or(Error::Internal)?;
-    let mut look = Duration::from_millis(5);
+    let mut poll_interval = Duration::from_millis(5);
     let caller = loop {
         let caller = work.caller().await?;
         let tenants = tenants(app, &caller, &work.batch.model);
@@ -148,8 +149,8 @@ async fn run_attempt(
         if slot.state().remote.is_some() || app.admission.has_headroom(&tenants) {
             break caller;
         }
-        sleep(look).await;
-        look = (look * 2).min(Duration::from_millis(100));
+        sleep(poll_interval).await;
+        poll_interval = (poll_interval * 2).min(Duration::from_millis(100));
     };
     context.caller = Some(caller.clone());
     work.check_scope(&caller)?;
@@ -175,11 +176,11 @@ async fn run_attempt(
 }
 
 fn action_for_response(response: &Response<Body>) -> NextAction {
-    let is_final = response.headers().get("x-should-retry").is_some_and(|said| said == "false");
+    let is_final = response.headers().get("x-should-retry").is_some_and(|header| header == "false");
     match response.status() {
         StatusCode::TOO_MANY_REQUESTS => {
-            let said = response.headers().get(RETRY_AFTER).and_then(|said| said.to_str().ok()?.parse().ok());
-            NextAction::Wait(said.map_or(RETRY_DELAY, |seconds: u64| Duration::from_secs(seconds.max(1))))
+            let header = response.headers().get(RETRY_AFTER).and_then(|header| header.to_str().ok()?.parse().ok());
+            NextAction::Wait(header.map_or(RETRY_DELAY, |seconds: u64| Duration::from_secs(seconds.max(1))))
         }
         status if status.is_server_error() && !is_final => NextAction::Failed,
         _ => NextAction::Keep,
@@ -212,10 +213,10 @@ fn action_for_error(error: &Error) -> NextAction {
 }
 
 /// Pauses the batch. One of the worker's lines retries periodically as a probe, and the other lines wait for it.
-async fn pause(slot: &LineSlot, why: String) {
-    slot.work.pause(why);
-    let held = slot.state().probe.take();
-    let probe = match held {
+async fn pause(slot: &LineSlot, reason: String) {
+    slot.work.pause(reason);
+    let own_probe = slot.state().probe.take();
+    let probe = match own_probe {
         Some(probe) => probe,
         None => slot.work.probe.clone().lock_owned().await,
     };
@@ -264,10 +265,10 @@ impl LineAttempt {
             return false;
         }
         // If the database write outlasts the admission, the line is admitted again and can then be sent immediately.
-        let is_noted = slot.state().is_noted;
-        let is_noted = is_noted || work.notes.mark_sent(slot.line.number).await;
-        slot.state().is_noted = is_noted;
-        is_noted
+        let is_marked_sent = slot.state().is_noted;
+        let is_marked_sent = is_marked_sent || work.notes.mark_sent(slot.line.number).await;
+        slot.state().is_noted = is_marked_sent;
+        is_marked_sent
     }
 }
 
@@ -310,12 +311,12 @@ impl BatchLine for LineAttempt {
         })
     }
 
-    fn on_usage_recorded(&self, booking: &RecordedUsage<'_>) {
-        let RecordedUsage { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *booking;
+    fn on_usage_recorded(&self, recorded: &RecordedUsage<'_>) {
+        let RecordedUsage { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *recorded;
         let costs_as = |billed_as| {
-            let of = |usage: Usage| price.charge(&Usage { billed_as, ..usage }, cache_write_percent).cost_nano_usd;
+            let cost_of = |usage: Usage| price.charge(&Usage { billed_as, ..usage }, cache_write_percent).cost_nano_usd;
             let Usage { prompt, cached, cache_written, cache_written_long, repeated_at_percent, .. } = *usage;
-            let prompts = of(Usage {
+            let prompts = cost_of(Usage {
                 prompt,
                 cached,
                 cache_written,
@@ -323,7 +324,7 @@ impl BatchLine for LineAttempt {
                 repeated_at_percent,
                 ..Usage::default()
             });
-            Costs { prompts, answers: of(usage.clone()).saturating_sub(prompts) }
+            Costs { prompts, answers: cost_of(usage.clone()).saturating_sub(prompts) }
         };
         let is_served = self.target.is_some();
         let mut state = self.slot.state();

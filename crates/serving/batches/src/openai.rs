@@ -32,18 +32,19 @@ struct Expiry {
     seconds: u64,
 }
 
-pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
-    let shared = &asked.shared;
-    let chunks: Vec<_> = stream_large_body(&shared.app.bodies, BODY_MAX, (&asked.head.headers, body), Arc::default())?
-        .try_collect()
-        .await?;
-    let wanted: CreateBatchRequest = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
+pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
+    let shared = &request.shared;
+    let chunks: Vec<_> =
+        stream_large_body(&shared.app.bodies, BODY_MAX, (&request.head.headers, body), Arc::default())?
+            .try_collect()
+            .await?;
+    let params: CreateBatchRequest = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
         message: format!("The request body is invalid: {}.", truncate_input(&cause.to_string())),
         param: None,
     })?;
     let missing = |name: &'static str| Error::invalid(name, format!("Missing required parameter: '{name}'."));
-    let input_file_id = wanted.input_file_id.ok_or_else(|| missing("input_file_id"))?;
-    let endpoint = wanted.endpoint.ok_or_else(|| missing("endpoint"))?;
+    let input_file_id = params.input_file_id.ok_or_else(|| missing("input_file_id"))?;
+    let endpoint = params.endpoint.ok_or_else(|| missing("endpoint"))?;
     let route = input::route(&endpoint).ok_or_else(|| {
         let message = format!(
             "Batches do not support the endpoint \"{}\". Set `endpoint` to a supported path, such as \
@@ -52,7 +53,7 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
         );
         Error::invalid("endpoint", message)
     })?;
-    let window = wanted.completion_window.unwrap_or_else(|| "24h".to_owned());
+    let window = params.completion_window.unwrap_or_else(|| "24h".to_owned());
     let window_us = humantime::parse_duration(&window).ok().and_then(|window| u64::try_from(window.as_micros()).ok());
     let window_us = window_us.filter(|us| (SECOND_US..=WINDOW_US_MAX).contains(us)).ok_or_else(|| {
         Error::invalid(
@@ -61,16 +62,16 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
         )
     })?;
     let is_short = |(name, value): (&String, &String)| name.chars().count() <= 64 && value.chars().count() <= 512;
-    if wanted.metadata.as_ref().is_some_and(|notes| notes.len() > 16 || !notes.iter().all(is_short)) {
+    if params.metadata.as_ref().is_some_and(|notes| notes.len() > 16 || !notes.iter().all(is_short)) {
         return Err(Error::invalid(
             "metadata",
             "`metadata` can have at most 16 entries, with keys of up to 64 characters and string values of up to \
              512 characters.",
         ));
     }
-    let seconds = wanted.output_expires_after.map(|expiry| expiry.seconds);
-    let results_kept_us = files::file_retention_us(asked, "output_expires_after", seconds)?;
-    let file = files::find(asked, &input_file_id).await?;
+    let seconds = params.output_expires_after.map(|expiry| expiry.seconds);
+    let results_kept_us = files::file_retention_us(request, "output_expires_after", seconds)?;
+    let file = files::find(request, &input_file_id).await?;
     if file.purpose != files::INPUT_PURPOSE {
         return Err(Error::invalid(
             "input_file_id",
@@ -78,31 +79,31 @@ pub(crate) async fn create(asked: &BatchApiRequest, body: Body) -> Result<Respon
         ));
     }
     let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.bodies.bytes_max);
-    let terms = BatchParams { endpoint, window, metadata: wanted.metadata, results_kept_us, ..BatchParams::default() };
-    let batch = create::prepare(asked, Dialect::Openai, &route, terms, window_us).await?;
-    let mut buffer = shared.app.bodies.memory.buffer_reservation(asked.caller.key_id);
+    let terms = BatchParams { endpoint, window, metadata: params.metadata, results_kept_us, ..BatchParams::default() };
+    let batch = create::prepare(request, Dialect::Openai, &route, terms, window_us).await?;
+    let mut buffer = shared.app.bodies.memory.buffer_reservation(request.caller.key_id);
     for number in 0..file.bytes.div_ceil(CHUNK_BYTES as u64) {
         if !reader.is_stopped() {
             reader = create::feed(reader, shared.pieces.get(file.id, number).await?).await?;
             buffer.fill_to(reader.buffered_bytes())?;
         }
     }
-    let input = create::validate_input(asked, reader).await?;
-    Ok(json_reply(&to_json(&create::complete(asked, batch, file.id, input).await?)))
+    let input = create::validate_input(request, reader).await?;
+    Ok(json_reply(&to_json(&create::complete(request, batch, file.id, input).await?)))
 }
 
-pub(crate) async fn list_batches(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    let page = asked.page("after", Batch::parse_id, [20, 100])?;
-    let found = asked.shared.store.batches(Some((asked.owner, Dialect::Openai)), page, now()).await;
+pub(crate) async fn list_batches(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    let page = request.page("after", Batch::parse_id, [20, 100])?;
+    let found = request.shared.store.batches(Some((request.owner, Dialect::Openai)), page, now()).await;
     Ok(list_response(found.map_err(database_error)?.iter().map(to_json).collect(), page, false))
 }
 
-pub(crate) async fn retrieve(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    Ok(json_reply(&to_json(&asked.load_batch(Dialect::Openai).await?)))
+pub(crate) async fn retrieve(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&request.load_batch(Dialect::Openai).await?)))
 }
 
-pub(crate) async fn cancel(asked: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    Ok(json_reply(&to_json(&asked.cancel(Dialect::Openai).await?)))
+pub(crate) async fn cancel(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
+    Ok(json_reply(&to_json(&request.cancel(Dialect::Openai).await?)))
 }
 
 fn to_json(batch: &Batch) -> Value {
@@ -112,7 +113,7 @@ fn to_json(batch: &Batch) -> Value {
     let status = batch.status();
     let seconds = |at: Option<u64>| at.map(|at| at / SECOND_US);
     let ended_as = |this: &str| seconds(progress.ended_at.filter(|_| status == this));
-    let cancelling_at = progress.ending.filter(|(why, _)| *why == EndReason::Cancelled).map(|(_, at)| at);
+    let cancelling_at = progress.ending.filter(|(reason, _)| *reason == EndReason::Cancelled).map(|(_, at)| at);
     // Lines that did not run are in the error file, so they count as failed.
     let failed = if progress.ended_at.is_some() { terms.lines - totals.answered } else { totals.failed };
     let errors = (!progress.problems.is_empty()).then(|| json!({ "object": "list", "data": progress.problems }));

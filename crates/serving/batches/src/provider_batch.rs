@@ -36,8 +36,8 @@ pub(crate) const LINES_MAX: u64 = 2_000;
 /// itself.
 const WINDOW_US_MIN: u64 = 4 * HOUR_US;
 
-/// The idle time after which the gathered lines are submitted. They are submitted after `SUBMIT_WAITS_MAX` such intervals at
-/// the latest.
+/// The idle time after which the gathered lines are submitted. They are submitted after `SUBMIT_WAITS_MAX` such
+/// intervals at the latest.
 const SUBMIT_IDLE_TIME: Duration = Duration::from_secs(1);
 const SUBMIT_WAITS_MAX: usize = 60;
 
@@ -72,10 +72,10 @@ pub(crate) fn eligible_target(
 }
 
 /// Returns whether unfinished lines must be recalled from the provider now, given that running them locally takes at
-/// most `here_us`. The provider gets at least half of the window.
-pub(crate) fn should_recall_lines(batch: &Batch, now: u64, here_us: u64) -> bool {
+/// most `local_us`. The provider gets at least half of the window.
+pub(crate) fn should_recall_lines(batch: &Batch, now: u64, local_us: u64) -> bool {
     let window = batch.terms.expires_at - batch.created_at;
-    now + here_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
+    now + local_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
 }
 
 /// The error for a line whose batch API target no longer exists.
@@ -87,10 +87,10 @@ pub(crate) struct TargetGone;
 /// The gateway runs the first lines of a long batch itself, as the sample for the cost estimate.
 pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetGone> {
     let work = &slot.work;
-    let is_there = slot.state().remote.is_some();
+    let is_at_provider = slot.state().remote.is_some();
     let progress = work.progress.borrow();
     let is_sample = slot.line.number < SAMPLE_LINES && work.batch.terms.lines > SAMPLE_LINES;
-    if !is_there && (is_sample || slot.line.remote.is_some() || progress.service_in_use().is_none()) {
+    if !is_at_provider && (is_sample || slot.line.remote.is_some() || progress.service_in_use().is_none()) {
         return Ok(None);
     }
     let found = work.shared.app.pools.find(&work.batch.model).ok_or(TargetGone)?;
@@ -187,16 +187,16 @@ impl BatchSubmitter {
     async fn await_response(&self, slot: &LineSlot, target: &Arc<Target>) -> Option<Response<Bytes>> {
         let id = slot.state().remote.clone()?;
         slot.set_stage(Stage::AtService);
-        let answers = {
+        let responses = {
             let mut awaited = self.awaited.lock();
             awaited.get(&id).and_then(WeakShared::upgrade).unwrap_or_else(|| {
-                let answers = await_end(slot.work.clone(), target.clone(), id.clone()).boxed().shared();
+                let responses = await_end(slot.work.clone(), target.clone(), id.clone()).boxed().shared();
                 awaited.retain(|_, known| known.upgrade().is_some());
-                awaited.extend(answers.downgrade().map(|weak| (id, weak)));
-                answers
+                awaited.extend(responses.downgrade().map(|weak| (id, weak)));
+                responses
             })
         };
-        let (status, body) = answers.await.get(&slot.line.number).cloned()?;
+        let (status, body) = responses.await.get(&slot.line.number).cloned()?;
         let mut response = Response::new(body);
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -244,7 +244,7 @@ async fn submit(work: &BatchWork, target: &Target, path: &str, lines: Vec<Queued
     let bodies: Vec<(u64, Bytes)> = lines.iter().map(|line| (line.slot.line.number, line.body.clone())).collect();
     let id = match BatchApiClient::new(work, target).create(path, &bodies).await {
         Ok(id) => id,
-        Err(why) => return fall_back_to_local(work, &why).await,
+        Err(reason) => return fall_back_to_local(work, &reason).await,
     };
     tracing::info!(batch = work.batch.name(), provider = %target.name, id, lines = lines.len(), "submitted requests to the provider's batch API");
     let numbers: Vec<u64> = bodies.iter().map(|(number, _)| *number).collect();
@@ -280,16 +280,16 @@ async fn await_end(work: Arc<BatchWork>, target: Arc<Target>, id: String) -> Arc
     let remote = BatchApiClient::new(&work, &target);
     let mut pause = POLL_INTERVAL;
     let mut is_cancelled = false;
-    let mut turns = work.progress.subscribe();
-    let is_wanted_back = |progress: &store::batches::Progress| progress.is_recalled || progress.ending.is_some();
+    let mut updates = work.progress.subscribe();
+    let is_recalled = |progress: &store::batches::Progress| progress.is_recalled || progress.ending.is_some();
     loop {
-        if !is_cancelled && is_wanted_back(&turns.borrow()) {
+        if !is_cancelled && is_recalled(&updates.borrow()) {
             is_cancelled = remote.cancel(&id).await;
             pause = if is_cancelled { POLL_INTERVAL } else { pause };
         }
         match remote.fetch_status(&id).await {
             Ok(ProviderBatchStatus::Running) => {}
-            Ok(ProviderBatchStatus::Ended(answers)) => return Arc::new(answers),
+            Ok(ProviderBatchStatus::Ended(responses)) => return Arc::new(responses),
             Ok(ProviderBatchStatus::Failed(why)) => {
                 fall_back_to_local(&work, &why).await;
                 return Arc::default();
@@ -298,8 +298,8 @@ async fn await_end(work: Arc<BatchWork>, target: Arc<Target>, id: String) -> Arc
                 tracing::warn!(batch = work.batch.name(), id, why, "the provider's batch API is not responding")
             }
         }
-        let was_wanted = is_wanted_back(&turns.borrow());
-        let news = turns.wait_for(|progress| !was_wanted && is_wanted_back(progress)).map(drop);
+        let was_wanted = is_recalled(&updates.borrow());
+        let news = updates.wait_for(|progress| !was_wanted && is_recalled(progress)).map(drop);
         let _ = tokio::time::timeout(pause, news).await;
         pause = (pause * 3 / 2).min(POLL_INTERVAL_MAX);
     }

@@ -45,8 +45,8 @@ pub(crate) fn strip_newlines(json: &[u8]) -> Vec<u8> {
 
 /// Formats the result members for a line that has no response, because it was lost or did not run.
 fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
-    let why = batch.progress.ending.map(|(why, _)| why).filter(|_| !is_lost);
-    let (code, message) = match why {
+    let reason = batch.progress.ending.map(|(reason, _)| reason).filter(|_| !is_lost);
+    let (code, message) = match reason {
         None => ("request_lost", LOST_LINE_MESSAGE),
         Some(EndReason::Cancelled) => {
             ("batch_cancelled", "This request was not executed because its batch was canceled.")
@@ -59,7 +59,7 @@ fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
         }
     };
     let errored = |kind: &str| json!({ "type": "errored", "error": { "type": "error", "error": { "type": kind, "message": message } } });
-    let result: Value = match (batch.dialect, why) {
+    let result: Value = match (batch.dialect, reason) {
         (Dialect::Openai, _) => {
             return format!(r#""response":null,"error":{}"#, json!({ "code": code, "message": message })).into_bytes();
         }

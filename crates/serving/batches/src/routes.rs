@@ -52,9 +52,9 @@ pub(crate) fn router(shared: Arc<BatchContext>) -> Router {
             table = table.route(&[base, path].concat(), on(method, handler));
         }
     }
-    let wrong =
+    let wrong_method =
         |State(shared): State<Arc<BatchContext>>, request| api::batches::wrong_method(shared.app.clone(), request);
-    table.method_not_allowed_fallback(wrong).with_state(shared)
+    table.method_not_allowed_fallback(wrong_method).with_state(shared)
 }
 
 async fn serve(
@@ -70,11 +70,11 @@ async fn serve(
     let (head, body) = request.into_parts();
     let caller = api::batches::authenticate(&app, &head, context.arrival.client).await;
     context.caller = caller.as_ref().ok().cloned();
-    let began_us = base::clock::boot_us();
+    let started_us = base::clock::boot_us();
     let outcome = match caller.and_then(|caller| BatchApiRequest::new(shared, caller, head, id)) {
-        Ok(asked) => handler(&asked, body).await,
+        Ok(batch_request) => handler(&batch_request, body).await,
         Err(error) => Err(error),
     };
-    context.outside_us += base::clock::boot_us().saturating_sub(began_us);
+    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
     api::batches::finish(&app, &context, outcome)
 }

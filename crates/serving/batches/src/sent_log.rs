@@ -9,12 +9,12 @@ use tokio::sync::{mpsc, oneshot};
 /// The maximum number of lines per commit.
 const COMMIT_LINES_MAX: usize = 512;
 
-/// A line number and the channel that is notified once the line is recorded as sent. A note without a channel marks the
-/// line as no longer sent.
+/// A line number and the channel that is notified once the line is recorded as sent. An entry without a channel marks
+/// the line as no longer sent.
 #[derive(Debug)]
 pub(crate) struct SentLogEntry(u64, Option<oneshot::Sender<()>>);
 
-/// The sending side of the queue of notes for [`write`].
+/// The sending side of the queue of entries for [`write`].
 #[derive(Debug)]
 pub(crate) struct SentLog(pub(crate) mpsc::UnboundedSender<SentLogEntry>);
 
@@ -33,14 +33,14 @@ impl SentLog {
     }
 }
 
-/// Writes notes to the database in order.
+/// Writes entries to the database in order.
 pub(crate) async fn write(
     store: &BatchStore,
     (batch, worker): (Id, u64),
-    mut notes: mpsc::UnboundedReceiver<SentLogEntry>,
+    mut entries: mpsc::UnboundedReceiver<SentLogEntry>,
 ) {
     let mut taken = Vec::new();
-    while notes.recv_many(&mut taken, COMMIT_LINES_MAX).await > 0 {
+    while entries.recv_many(&mut taken, COMMIT_LINES_MAX).await > 0 {
         for alike in taken.chunk_by_mut(|one, next| one.1.is_some() == next.1.is_some()) {
             let (lines, is_sent): (Vec<u64>, bool) = (alike.iter().map(|note| note.0).collect(), alike[0].1.is_some());
             // Ignore errors here, because the worker's turns already report a database outage.

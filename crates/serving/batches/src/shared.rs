@@ -45,13 +45,21 @@ impl BatchContext {
         data_dir: &Path,
     ) -> Result<Self, BucketConfigError> {
         let node = group.identity().node_id;
-        let pieces =
+        let chunk_store =
             Arc::new(ChunkStore::new(data_dir.join("files"), group, Bucket::from_config(config, &app.client)?));
         // The value is set only once, at startup, so this cannot fail.
-        let _ = app.batch_peer.set(pieces.clone());
+        let _ = app.batch_peer.set(chunk_store.clone());
         let store = BatchStore::new(app.identity.clone());
         let process = unique_number(app.ids.next().0);
-        Ok(Self { app, config: config.batches.clone(), store, pieces, node, process, sweep: Notify::new() })
+        Ok(Self {
+            app,
+            config: config.batches.clone(),
+            store,
+            pieces: chunk_store,
+            node,
+            process,
+            sweep: Notify::new(),
+        })
     }
 
     /// Returns a unique worker number.

@@ -109,12 +109,12 @@ impl Supervisor {
 
     fn start_worker(&mut self, batch: Batch, is_ending: bool) {
         let id = batch.id;
-        let leaving = self.stop.child_token();
+        let stopping = self.stop.child_token();
         let job = Job::new("batch-worker").uses_database();
-        let state = (self.shared.clone(), batch, leaving.clone());
-        let task = self.shared.app.jobs().supervise(job, state, |(shared, batch, leaving), reporter| {
-            Box::pin(worker::run(shared.clone(), batch.clone(), leaving.child_token(), reporter))
+        let state = (self.shared.clone(), batch, stopping.clone());
+        let task = self.shared.app.jobs().supervise(job, state, |(shared, batch, stopping), reporter| {
+            Box::pin(worker::run(shared.clone(), batch.clone(), stopping.child_token(), reporter))
         });
-        self.workers.insert(id, Worker { task, leaving, is_ending });
+        self.workers.insert(id, Worker { task, leaving: stopping, is_ending });
     }
 }

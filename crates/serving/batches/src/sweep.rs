@@ -1,4 +1,4 @@
-//! Deletes expired files and batches, and restores the second copy of each piece after a node is lost.
+//! Deletes expired files and batches, and restores the second copy of each chunk after a node is lost.
 
 use crate::shared::{BatchContext, DAY_US, WINDOW_US_MAX, now};
 use jobs::{Job, Outcome, Reporter};

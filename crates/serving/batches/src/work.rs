@@ -65,7 +65,7 @@ pub(crate) struct BatchWork {
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
     pub(crate) notes: SentLog,
-    /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `leaving` implies.
+    /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `stopping` implies.
     pub(crate) leaving: CancellationToken,
     pub(crate) closing: CancellationToken,
     /// Signals that another line might be able to start.
@@ -109,18 +109,18 @@ impl State {
 }
 
 impl BatchWork {
-    pub(crate) fn new(shared: Arc<BatchContext>, batch: Batch, notes: SentLog, leaving: CancellationToken) -> Self {
-        let kept = batch.terms.headers.iter().filter_map(|(name, value)| {
+    pub(crate) fn new(shared: Arc<BatchContext>, batch: Batch, sent_log: SentLog, stopping: CancellationToken) -> Self {
+        let inherited = batch.terms.headers.iter().filter_map(|(name, value)| {
             Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value.as_bytes()).ok()?))
         });
-        let mut headers: HeaderMap = kept.collect();
+        let mut headers: HeaderMap = inherited.collect();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert("x-tokligence-timeout-ms", HeaderValue::from_static(WAIT_MS));
         Self {
             number: shared.worker_number(),
             input: Reader::new(shared.pieces.clone(), batch.input_file),
             progress: watch::Sender::new(batch.progress.clone()),
-            closing: leaving.child_token(),
+            closing: stopping.child_token(),
             changed: Notify::new(),
             probe: Arc::default(),
             key: tokio::sync::Mutex::default(),
@@ -128,8 +128,8 @@ impl BatchWork {
             shared,
             batch,
             headers,
-            notes,
-            leaving,
+            notes: sent_log,
+            leaving: stopping,
         }
     }
 
@@ -155,8 +155,8 @@ impl BatchWork {
             found = app.identity.lookup_hash(key.ok_or(Error::BadKey)?).await;
         }
         drop(key);
-        let caller =
-            found.map_err(|why| if why == LookupError::StoresDown { Error::KeysUnavailable } else { Error::BadKey })?;
+        let caller = found
+            .map_err(|reason| if reason == LookupError::StoresDown { Error::KeysUnavailable } else { Error::BadKey })?;
         api::batches::resolve_payer(app, caller, &self.headers).await
     }
 
@@ -167,16 +167,16 @@ impl BatchWork {
     }
 
     /// Marks the batch as paused, with the reason that its lines cannot start.
-    pub(crate) fn pause(&self, why: String) {
+    pub(crate) fn pause(&self, reason: String) {
         let mut state = self.state();
-        (state.is_paused, state.report.paused) = (true, Some(Some(why)));
+        (state.is_paused, state.report.paused) = (true, Some(Some(reason)));
     }
 
     /// Clears the batch's paused state.
     pub(crate) fn resume(&self) {
-        let is_told = self.progress.borrow().paused.is_some();
+        let is_recorded = self.progress.borrow().paused.is_some();
         let mut state = self.state();
-        if std::mem::take(&mut state.is_paused) || is_told {
+        if std::mem::take(&mut state.is_paused) || is_recorded {
             state.report.paused = Some(None);
         }
     }
@@ -211,36 +211,36 @@ pub(crate) struct LineSlotState {
 }
 
 impl LineSlot {
-    /// Starts a line in the `Asking` stage. `state` must be the locked state of `work`.
+    /// Starts a line in the `Waiting` stage. `state` must be the locked state of `work`.
     pub(crate) fn start(work: &Arc<BatchWork>, state: &mut State, line: Line) -> Arc<Self> {
         state.stages[Stage::Asking as usize] += 1;
         (state.bytes, state.started) = (state.bytes + line.bytes, state.started + 1);
         let remote = line.remote.clone().filter(|remote| !remote.is_empty());
-        let own =
+        let slot_state =
             LineSlotState { stage: Stage::Asking, remote, is_noted: false, probe: None, totals: Default::default() };
-        Arc::new(Self { work: work.clone(), line, state: Mutex::new(own) })
+        Arc::new(Self { work: work.clone(), line, state: Mutex::new(slot_state) })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, LineSlotState> {
         self.state.lock()
     }
 
-    /// Moves the line to `stage`. Returns `false` if the line is already `Gone`.
+    /// Moves the line to `stage`. Returns `false` if the line is already `Done`.
     pub(crate) fn set_stage(&self, stage: Stage) -> bool {
         self.set_stage_if(stage, |_| true)
     }
 
     fn set_stage_if(&self, stage: Stage, may: impl FnOnce(&LineSlotState) -> bool) -> bool {
-        let mut own = self.state();
-        if own.stage == Stage::Gone || !may(&own) {
+        let mut slot_state = self.state();
+        if slot_state.stage == Stage::Gone || !may(&slot_state) {
             return false;
         }
         let mut state = self.work.state();
-        state.stages[own.stage as usize] -= 1;
+        state.stages[slot_state.stage as usize] -= 1;
         if let Some(count) = state.stages.get_mut(stage as usize) {
             *count += 1;
         }
-        own.stage = stage;
+        slot_state.stage = stage;
         self.work.changed.notify_one();
         true
     }
@@ -252,8 +252,9 @@ impl LineSlot {
         self.work.closing.cancelled().await;
         loop {
             let is_leaving = self.work.leaving.is_cancelled();
-            let may = |own: &LineSlotState| {
-                !matches!(own.stage, Stage::Running | Stage::Submitting) && (is_leaving || own.remote.is_none())
+            let may = |slot_state: &LineSlotState| {
+                !matches!(slot_state.stage, Stage::Running | Stage::Submitting)
+                    && (is_leaving || slot_state.remote.is_none())
             };
             if self.set_stage_if(Stage::Gone, may) {
                 return;

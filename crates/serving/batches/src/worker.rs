@@ -28,18 +28,18 @@ const BUSY_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Runs the worker until the batch finishes, the node stops or other workers declare this worker dead.
-pub(crate) async fn run(shared: Arc<BatchContext>, batch: Batch, leaving: CancellationToken, reporter: &Reporter) {
+pub(crate) async fn run(shared: Arc<BatchContext>, batch: Batch, stopping: CancellationToken, reporter: &Reporter) {
     // After a panic, the lines that still wait for capacity must not be sent for a worker that no longer exists.
-    let _leave_on_panic = leaving.clone().drop_guard();
-    let (notes, noted) = tokio::sync::mpsc::unbounded_channel();
-    let work = Arc::new(BatchWork::new(shared, batch, SentLog(notes), leaving));
+    let _leave_on_panic = stopping.clone().drop_guard();
+    let (sent_log, noted) = tokio::sync::mpsc::unbounded_channel();
+    let work = Arc::new(BatchWork::new(shared, batch, SentLog(sent_log), stopping));
     let noting = sent_log::write(&work.shared.store, (work.batch.id, work.number), noted);
     let beside = async { tokio::join!(start_lines(&work), noting, coordinator::run(&work)) };
     tokio::join!(run_sync_loop(&work, reporter), work.leaving.run_until_cancelled(beside));
 }
 
 async fn start_lines(work: &Arc<BatchWork>) {
-    let service = Arc::new(BatchSubmitter::default());
+    let submitter = Arc::new(BatchSubmitter::default());
     loop {
         // Interactive requests go first when the node is short of CPU.
         while work.shared.app.overload.is_sustained() {
@@ -47,7 +47,7 @@ async fn start_lines(work: &Arc<BatchWork>) {
         }
         let running_max = Limits::for_model(&work.shared.app, &work.batch.model).line_concurrency(&work.shared.config);
         while let Some(slot) = start_next_line(work, running_max) {
-            tokio::spawn(line::run(slot, service.clone()));
+            tokio::spawn(line::run(slot, submitter.clone()));
         }
         work.changed.notified().await;
     }
@@ -58,14 +58,14 @@ fn start_next_line(work: &Arc<BatchWork>, running_max: u64) -> Option<Arc<LineSl
     let mut state = work.state();
     let bytes = state.ready.front()?.bytes;
     // A caller's limits reject requests instead of queuing them, so lines check the remaining capacity one at a time.
-    let refuses = |limits: &TenantLimits| limits.concurrent.is_some() || limits.requests.or(limits.tokens).is_some();
-    let asking_max =
-        if state.tenants.as_ref().is_none_or(|all| all.iter().any(refuses)) { 1 } else { QUEUED_LINES_MAX };
-    let asking = state.lines_in_stage(Stage::Asking);
+    let rejects = |limits: &TenantLimits| limits.concurrent.is_some() || limits.requests.or(limits.tokens).is_some();
+    let waiting_max =
+        if state.tenants.as_ref().is_none_or(|all| all.iter().any(rejects)) { 1 } else { QUEUED_LINES_MAX };
+    let waiting = state.lines_in_stage(Stage::Asking);
     let running = state.lines_in_stage(Stage::Running);
     let has_room = state.is_confirmed()
-        && asking < asking_max
-        && asking + running < running_max
+        && waiting < waiting_max
+        && waiting + running < running_max
         && state.stages.iter().sum::<u64>() < running_max.max(provider_batch::LINES_MAX)
         && (state.bytes == 0 || state.bytes + bytes <= BYTES_MAX);
     let line = state.ready.pop_front_if(|_| has_room)?;
@@ -137,18 +137,18 @@ fn build_report(work: &BatchWork, got_lines: bool, is_due: bool) -> Option<Repor
     Some(Report { worker: work.number, wanted, before, leaves, now: now(), ..std::mem::take(&mut state.report) })
 }
 
-fn apply_sync_result(work: &BatchWork, said: &Report, turn: WorkAssignment, began: Instant) {
-    let progress = turn.batch.progress;
+fn apply_sync_result(work: &BatchWork, report: &Report, assignment: WorkAssignment, started_at: Instant) {
+    let progress = assignment.batch.progress;
     let is_known = progress.workers.contains_key(&work.number);
     {
         let mut state = work.state();
-        let results = said.results.iter().map(|result| &result.number);
-        for number in results.chain(&said.given_back).chain(&said.unanswered) {
+        let results = report.results.iter().map(|result| &result.number);
+        for number in results.chain(&report.given_back).chain(&report.unanswered) {
             state.held.remove(number);
         }
-        state.held.extend(turn.taken.iter().map(|line| line.number));
-        state.ready.extend(turn.taken);
-        state.confirmed = (is_known && progress.finalizing_at.is_none()).then_some(began);
+        state.held.extend(assignment.taken.iter().map(|line| line.number));
+        state.ready.extend(assignment.taken);
+        state.confirmed = (is_known && progress.finalizing_at.is_none()).then_some(started_at);
     }
     if !is_known {
         work.leaving.cancel();

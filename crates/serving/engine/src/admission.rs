@@ -100,13 +100,13 @@ impl AdmissionPermit {
     /// Combines the pool's admission with the target's admission.
     ///
     /// `waited` is the total wait for both. It is set if either the pool or the target had no capacity at first.
-    fn combine(mut self, of_target: Self, waited: Option<Duration>) -> Self {
-        self.wait = waited.unwrap_or(self.wait + of_target.wait);
-        if of_target.path == AdmissionPath::Queued || waited.is_some() {
+    fn combine(mut self, target_permit: Self, waited: Option<Duration>) -> Self {
+        self.wait = waited.unwrap_or(self.wait + target_permit.wait);
+        if target_permit.path == AdmissionPath::Queued || waited.is_some() {
             self.path = AdmissionPath::Queued;
         }
-        self.queue_position = self.queue_position.or(of_target.queue_position);
-        self.of_target = Some(Box::new(of_target));
+        self.queue_position = self.queue_position.or(target_permit.queue_position);
+        self.of_target = Some(Box::new(target_permit));
         self
     }
 
@@ -129,8 +129,8 @@ impl AdmissionPermit {
 
     fn set_sent(&mut self, sent: bool) {
         self.sent = sent;
-        if let Some(of_target) = &mut self.of_target {
-            of_target.sent = sent;
+        if let Some(target_permit) = &mut self.of_target {
+            target_permit.sent = sent;
         }
     }
 
@@ -148,8 +148,8 @@ impl AdmissionPermit {
         if let Some((shared, ticket)) = self.held.take() {
             shared.with_state(|state| state.holder.settle(ticket, used));
         }
-        if let Some(of_target) = self.of_target.take() {
-            of_target.settle(used);
+        if let Some(target_permit) = self.of_target.take() {
+            target_permit.settle(used);
         }
     }
 }
@@ -204,25 +204,27 @@ impl Admission {
     ///
     /// # Errors
     /// Returns a [`Rejection`] if the request is rejected.
-    pub async fn admit(&self, ask: AdmissionRequest) -> Result<AdmissionPermit, Rejection> {
-        let Some(shared) = &self.shared else { return Ok(unlimited_permit(ask.request.spend)) };
-        let (request, place) = match Self::admit_or_enqueue(shared, &ask)? {
+    pub async fn admit(&self, admission_request: AdmissionRequest) -> Result<AdmissionPermit, Rejection> {
+        let Some(shared) = &self.shared else { return Ok(unlimited_permit(admission_request.request.spend)) };
+        let (request, place) = match Self::admit_or_enqueue(shared, &admission_request)? {
             ControlFlow::Break(admitted) => return Ok(admitted),
             ControlFlow::Continue(waiting) => waiting,
         };
-        wait(shared, ask.max_wait, &request, place).await
+        wait(shared, admission_request.max_wait, &request, place).await
     }
 
     /// Works like [`Self::admit`], but queues the request before the future is polled.
     fn start_admission(
         shared: &Arc<SharedAdmission>,
-        ask: AdmissionRequest,
+        admission_request: AdmissionRequest,
     ) -> impl Future<Output = Result<AdmissionPermit, Rejection>> {
-        let asked = Self::admit_or_enqueue(shared, &ask);
+        let admission = Self::admit_or_enqueue(shared, &admission_request);
         async move {
-            match asked? {
+            match admission? {
                 ControlFlow::Break(admitted) => Ok(admitted),
-                ControlFlow::Continue((request, place)) => wait(shared, ask.max_wait, &request, place).await,
+                ControlFlow::Continue((request, place)) => {
+                    wait(shared, admission_request.max_wait, &request, place).await
+                }
             }
         }
     }
@@ -232,9 +234,9 @@ impl Admission {
     /// This function is separate from `wait` so that its local variables do not take up space in the waiting future.
     fn admit_or_enqueue(
         shared: &Arc<SharedAdmission>,
-        ask: &AdmissionRequest,
+        admission_request: &AdmissionRequest,
     ) -> Result<ControlFlow<AdmissionPermit, (Request, QueuePlace)>, Rejection> {
-        let release = ask.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
+        let release = admission_request.request.tenants.iter().map(TenantLimits::min_release).max().unwrap_or(1);
         if release > 1 && !shared.has_release(release) {
             tracing::error!(
                 "this API key has a limit that cannot be enforced until the cluster upgrade is finalized; run \
@@ -242,20 +244,20 @@ impl Admission {
             );
             return Err(Rejection::UpgradePending);
         }
-        let asked = shared.with_state(|state| {
-            ask.renews.iter().for_each(|expired| expired.release(&mut state.holder));
-            let request = Request { pool: state.pool(&ask.pool)?, ..ask.request.clone() };
+        let admission = shared.with_state(|state| {
+            admission_request.renews.iter().for_each(|expired| expired.release(&mut state.holder));
+            let request = Request { pool: state.pool(&admission_request.pool)?, ..admission_request.request.clone() };
             let decision = state.holder.admit(clock_now(), &request);
             let place = match decision {
                 Decision::Wait(id) => {
-                    state.holder.backdate(id, u64::try_from(ask.waited.as_micros()).unwrap_or(u64::MAX));
-                    Some(shared.enqueue(state, id, &request, ask.renews.is_some()))
+                    state.holder.backdate(id, u64::try_from(admission_request.waited.as_micros()).unwrap_or(u64::MAX));
+                    Some(shared.enqueue(state, id, &request, admission_request.renews.is_some()))
                 }
                 _ => None,
             };
             Some((request, decision, place))
         });
-        let Some((request, decision, place)) = asked else {
+        let Some((request, decision, place)) = admission else {
             return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
         };
         if let Some(place) = place {
@@ -290,17 +292,17 @@ async fn wait(
     request: &Request,
     mut place: QueuePlace,
 ) -> Result<AdmissionPermit, Rejection> {
-    let began_us = clock::boot_us();
+    let started_us = clock::boot_us();
     let outcome = tokio::time::timeout(max_wait, place.outcome()).await;
-    let wait = Duration::from_micros(clock::boot_us().saturating_sub(began_us));
+    let wait = Duration::from_micros(clock::boot_us().saturating_sub(started_us));
     let outcome = match outcome {
         Ok(Some(outcome)) => outcome,
         // The pool was removed, or its limit was lowered below the size of the request.
         Ok(None) => {
             let limit = shared.lock().holder.exceeded_limit(request);
             return Err(match limit {
-                Some((dimension, most)) => {
-                    Rejection::NeverFits { dimension, most, of: LimitOwner::Model, oversize: None }
+                Some((dimension, maximum)) => {
+                    Rejection::NeverFits { dimension, most: maximum, of: LimitOwner::Model, oversize: None }
                 }
                 None => Rejection::Unavailable { retry_after: Duration::from_secs(1) },
             });

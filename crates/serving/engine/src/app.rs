@@ -272,9 +272,9 @@ impl App {
     }
 
     /// Sets the callback that runs before a model is reported as unknown.
-    pub fn set_model_loader(&self, ask: ModelLoader) {
+    pub fn set_model_loader(&self, loader: ModelLoader) {
         // The callback is set only once, at startup.
-        let _ = self.late_models.set(ask);
+        let _ = self.late_models.set(loader);
     }
 
     /// Loads the cluster's current models, because this node might not have the newest yet.
@@ -290,8 +290,8 @@ impl App {
     }
 
     /// Replaces all notices of one kind.
-    pub fn set_notices(&self, kind: &'static str, sentences: Vec<String>) {
-        self.notices.write().insert(kind, sentences);
+    pub fn set_notices(&self, kind: &'static str, messages: Vec<String>) {
+        self.notices.write().insert(kind, messages);
     }
 
     /// Marks the node as shutting down. The readiness check fails, and running requests continue.

@@ -47,8 +47,8 @@ impl RetrySettings {
 
     /// Returns the delay before a retry on the same target: a random fraction of an interval that doubles with each
     /// retry.
-    fn backoff(&self, again: u32) -> Duration {
-        let span = self.backoff.saturating_mul(1 << again.min(16)).min(self.backoff_max);
+    fn backoff(&self, retries: u32) -> Duration {
+        let span = self.backoff.saturating_mul(1 << retries.min(16)).min(self.backoff_max);
         // Without random bytes, all requests retry at the same time, which is better than not retrying.
         let part = getrandom::u32().unwrap_or(u32::MAX);
         span.mul_f64(f64::from(part) / f64::from(u32::MAX))
@@ -148,15 +148,16 @@ pub struct Attempts {
     only: Option<Arc<Target>>,
     /// The request's position in the current pool's target rotation.
     turn: Option<usize>,
-    /// The current pool's targets that were already called. `unfit` lists the targets that cannot serve this request.
+    /// The current pool's targets that were already called. `ineligible` lists the targets that cannot serve this
+    /// request.
     called: Vec<usize>,
     unfit: Vec<usize>,
     /// The marketplace suppliers that were already called.
     suppliers: Vec<Arc<str>>,
     retries: u32,
     again: u32,
-    /// The number of times that a provider rate limited the request. `refused_by` is the target that did so, if the
-    /// most recent failure was a rate limit.
+    /// The number of times that a provider rate limited the request. `rate_limited_by` is the target that did so, if
+    /// the most recent failure was a rate limit.
     refused: u8,
     refused_by: Option<usize>,
     deadline: Option<Instant>,
@@ -234,7 +235,7 @@ impl Attempts {
     /// from another provider account.
     pub fn has_foreign_signatures(&self, target: &Target) -> bool {
         let account = target.account.as_ref();
-        self.seals.as_ref().zip(account).is_some_and(|(seals, account)| seals.is_foreign_to(account))
+        self.seals.as_ref().zip(account).is_some_and(|(origin, account)| origin.is_foreign_to(account))
     }
 
     /// Keeps the probe of an unsent request for the next attempt.
@@ -254,11 +255,11 @@ impl Attempts {
             Some(_) => self.suppliers.push(chosen.target.name.clone()),
             None => self.called.push(chosen.number),
         }
-        let is_refusal = |response: &Response<Bytes>| {
+        let is_rate_limit = |response: &Response<Bytes>| {
             let is_final = response.headers().get("x-should-retry").is_some_and(|value| value == "false");
             response.status() == StatusCode::TOO_MANY_REQUESTS && !is_final
         };
-        self.refused_by = failed.response.as_ref().is_ok_and(is_refusal).then_some(chosen.number);
+        self.refused_by = failed.response.as_ref().is_ok_and(is_rate_limit).then_some(chosen.number);
         self.refused += u8::from(self.refused_by.is_some());
         self.failed = Some(Box::new(failed));
     }
@@ -297,14 +298,14 @@ impl Attempts {
     /// Returns whether another target can serve the request now if the chosen target does not respond.
     pub fn has_spare(&self, pool: &Pool, circuits: &Circuits, chosen: &ChosenTarget) -> bool {
         let now = Instant::now();
-        let is_well = |target: &Target| {
+        let is_healthy = |target: &Target| {
             circuits.status(&target.name) == CircuitStatus::Closed
                 && target.responsiveness.stall_duration(now).is_none()
                 && self.region_error(target).is_none()
         };
         let mut others = pool.targets.iter().enumerate().filter(|(number, _)| *number != chosen.number);
         !self.fallback.as_slice().is_empty()
-            || others.any(|(number, target)| !self.called.contains(&number) && is_well(target))
+            || others.any(|(number, target)| !self.called.contains(&number) && is_healthy(target))
     }
 
     /// Returns whether a failed attempt could be retried.
@@ -326,20 +327,22 @@ impl Attempts {
     /// Returns the failure for a request that has no attempts left. The last upstream failure takes precedence over the
     /// reason why no target could be called.
     pub fn give_up(&mut self, otherwise: Error) -> FinalFailure {
-        let barred = || FinalFailure { response: Err(self.barred.take().unwrap_or(otherwise)), ended: None };
-        self.failed.take().map_or_else(barred, |failed| *failed)
+        let skipped_failure = || FinalFailure { response: Err(self.barred.take().unwrap_or(otherwise)), ended: None };
+        self.failed.take().map_or_else(skipped_failure, |failed| *failed)
     }
 }
 
-/// Keeps the reason with the shortest retry delay in `barred`.
+/// Keeps the reason with the shortest retry delay in `skip_reason`.
 ///
 /// A reason without a retry delay has lower precedence. A target outside the request's regions is always replaced as
 /// the reason.
-fn keep_soonest_retry(barred: &mut Option<Error>, error: Error) {
+fn keep_soonest_retry(skip_reason: &mut Option<Error>, error: Error) {
     let after = |error: &Error| error.retry_after().unwrap_or(Duration::MAX);
-    if barred.as_ref().is_none_or(|known| after(&error) < after(known) || matches!(known, Error::OutsideRegions { .. }))
+    if skip_reason
+        .as_ref()
+        .is_none_or(|known| after(&error) < after(known) || matches!(known, Error::OutsideRegions { .. }))
     {
-        *barred = Some(error);
+        *skip_reason = Some(error);
     }
 }
 

@@ -37,7 +37,7 @@ pub struct BodyLimits {
     /// The maximum time without receiving any data.
     time_max: Duration,
     pub memory: BodyMemory,
-    /// The maximum size of a form with files. The files count toward `disk` and are stored in `folder`.
+    /// The maximum size of a form with files. The files count toward `disk` and are stored in `upload_dir`.
     upload_bytes_max: usize,
     disk: BodyMemory,
     folder: PathBuf,
@@ -63,8 +63,8 @@ impl BodyLimits {
 ///
 /// # Errors
 /// Returns [`Error::BodyTooLarge`] as soon as the body is known to exceed the limit, and [`Error::Invalid`] if the body
-/// is compressed. Returns [`Error::NoMemory`], [`Error::BodyTimeout`] or [`Error::BodyBroken`] if the body does not fit
-/// in memory, arrives too slowly or is interrupted.
+/// is compressed. Returns [`Error::NoMemory`], [`Error::BodyTimeout`] or [`Error::BodyInterrupted`] if the body does
+/// not fit in memory, arrives too slowly or is interrupted.
 pub async fn collect(
     limits: &BodyLimits,
     headers: &HeaderMap,
@@ -75,15 +75,15 @@ pub async fn collect(
         return Ok(body);
     }
     reject_compressed(headers)?;
-    let began_us = base::clock::boot_us();
+    let started_us = base::clock::boot_us();
     let limit = limits.bytes_max;
-    let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    if stated.is_some_and(|length| length > limit) {
+    let content_length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    if content_length.is_some_and(|length| length > limit) {
         return Err(Error::BodyTooLarge { limit });
     }
     let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
-    let bytes = read(body, stated, limits, key).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(began_us);
+    let bytes = read(body, content_length, limits, key).await;
+    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
     bytes
 }
 
@@ -99,60 +99,66 @@ fn reject_compressed(headers: &HeaderMap) -> Result<(), Error> {
     Ok(())
 }
 
-async fn read(mut body: Body, stated: Option<usize>, limits: &BodyLimits, key: [u8; 16]) -> Result<Bytes, Error> {
-    let began = Instant::now();
+async fn read(
+    mut body: Body,
+    content_length: Option<usize>,
+    limits: &BodyLimits,
+    key: [u8; 16],
+) -> Result<Bytes, Error> {
+    let started_at = Instant::now();
     let limit = limits.bytes_max;
     // If the client declares the length, reject the request immediately when there is not enough memory.
-    let (mut held, mut room): (Option<MemoryReservation>, usize) = match stated {
+    let (mut reservation, mut reserved_bytes): (Option<MemoryReservation>, usize) = match content_length {
         Some(length) if length > SMALL_BODY_BYTES_MAX => (Some(limits.memory.acquire(key, length)?), length),
         _ => (None, SMALL_BODY_BYTES_MAX),
     };
     let mut first = Bytes::new();
     let mut all = Vec::<u8>::new();
-    let mut came = 0;
+    let mut received_bytes = 0;
     while !body.is_end_stream() {
-        let until = chunk_deadline(began, limits.time_max, came as u64);
+        let until = chunk_deadline(started_at, limits.time_max, received_bytes as u64);
         let frame = tokio::time::timeout_at(until, body.frame()).await.map_err(|_| Error::BodyTimeout)?;
         let Some(frame) = frame else { break };
         let Ok(data) = frame.map_err(|_| Error::BodyBroken)?.into_data() else { continue };
-        came += data.len();
-        if came > limit {
+        received_bytes += data.len();
+        if received_bytes > limit {
             return Err(Error::BodyTooLarge { limit });
         }
-        if came > room {
-            let step = (came - room).max(RESERVE_STEP_BYTES);
-            match &mut held {
-                Some(held) => held.grow(step)?,
-                None => held = Some(limits.memory.acquire(key, room + step)?),
+        if received_bytes > reserved_bytes {
+            let step = (received_bytes - reserved_bytes).max(RESERVE_STEP_BYTES);
+            match &mut reservation {
+                Some(reservation) => reservation.grow(step)?,
+                None => reservation = Some(limits.memory.acquire(key, reserved_bytes + step)?),
             }
-            room += step;
+            reserved_bytes += step;
         }
-        if came == data.len() {
+        if received_bytes == data.len() {
             first = data;
             continue;
         }
         if all.is_empty() {
-            all.reserve_exact(stated.unwrap_or(0).max(came));
+            all.reserve_exact(content_length.unwrap_or(0).max(received_bytes));
         }
         all.extend_from_slice(&std::mem::take(&mut first));
         all.extend_from_slice(&data);
     }
-    if all.is_empty() && came <= SMALL_BODY_BYTES_MAX {
+    if all.is_empty() && received_bytes <= SMALL_BODY_BYTES_MAX {
         // Copy the bytes so that a queued request does not keep the connection's read buffer alive.
         return Ok(Bytes::copy_from_slice(&first));
     }
     all.shrink_to_fit();
-    Ok(match held {
-        Some(held) if all.is_empty() => held.attach_to(first),
-        Some(held) => held.attach_to(all),
+    Ok(match reservation {
+        Some(reservation) if all.is_empty() => reservation.attach_to(first),
+        Some(reservation) => reservation.attach_to(all),
         None => all.into(),
     })
 }
 
-/// Returns the deadline for the next chunk of a body, after `came` bytes have arrived.
+/// Returns the deadline for the next chunk of a body, after `received_bytes` bytes have arrived.
 ///
-/// The deadline limits each pause to `time_max` and prevents a slow trickle from continuing indefinitely.
-fn chunk_deadline(began: Instant, time_max: Duration, came: u64) -> Instant {
-    let by_rate = began + time_max + Duration::from_millis(came.saturating_mul(1_000) / BYTES_PER_SEC_MIN);
-    by_rate.min(Instant::now() + time_max)
+/// The deadline limits each pause to `idle_timeout` and prevents a slow trickle from continuing indefinitely.
+fn chunk_deadline(started_at: Instant, idle_timeout: Duration, received_bytes: u64) -> Instant {
+    let by_rate =
+        started_at + idle_timeout + Duration::from_millis(received_bytes.saturating_mul(1_000) / BYTES_PER_SEC_MIN);
+    by_rate.min(Instant::now() + idle_timeout)
 }

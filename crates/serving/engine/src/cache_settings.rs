@@ -54,8 +54,8 @@ impl CacheSettings {
     /// Reloads the settings from the database. Returns whether the read succeeded.
     pub async fn reload(&self) -> bool {
         let read_at = Some(Instant::now());
-        let within = self.identity.allow_for_distance(READ_TIMEOUT);
-        let read = tokio::time::timeout(within, self.identity.while_up(self.identity.database().caches())).await;
+        let timeout = self.identity.allow_for_distance(READ_TIMEOUT);
+        let read = tokio::time::timeout(timeout, self.identity.while_up(self.identity.database().caches())).await;
         let Ok(Ok(all)) = read else { return false };
         let mut known = self.known.write();
         if known.read_at <= read_at {
@@ -70,10 +70,10 @@ impl CacheSettings {
     /// Returns whether the caller had a cache when the settings were last loaded. This function never waits.
     pub fn may_have_cache(self: &Arc<Self>, caller: &Caller) -> bool {
         let now_us = base::clock::boot_us();
-        let asked_us = self.asked_us.load(Ordering::Relaxed);
+        let requested_us = self.asked_us.load(Ordering::Relaxed);
         let is_first =
-            || self.asked_us.compare_exchange(asked_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if now_us >= asked_us + RELOAD_INTERVAL_US && is_first() && !self.identity.database_is_down() {
+            || self.asked_us.compare_exchange(requested_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        if now_us >= requested_us + RELOAD_INTERVAL_US && is_first() && !self.identity.database_is_down() {
             let caches = self.clone();
             tokio::spawn(async move { caches.reload().await });
         }

@@ -123,12 +123,12 @@ impl Circuits {
 
     /// Connects to the circuits in the ledger and starts reporting failures. If `limits.failures` is 0, no failures are
     /// reported.
-    pub fn start(leader: Leader, node: NodeId, life: IncarnationSource, limits: CircuitLimits) -> Self {
+    pub fn start(leader: Leader, node: NodeId, incarnation: IncarnationSource, limits: CircuitLimits) -> Self {
         let version = leader.group().with_machine(raft::Replica::circuits_version);
         let shared = Arc::new(CircuitReporter {
             leader,
             node,
-            life,
+            life: incarnation,
             limits,
             version,
             quiet: AtomicU64::new(u64::MAX),
@@ -198,9 +198,9 @@ impl Circuits {
         };
         let probe_us_max = u64::try_from((request_max + PROBE_MARGIN).as_micros()).unwrap_or(u64::MAX);
         let op = Op::ProbeGrant { id, target: target.clone(), probe_us_max };
-        let asked =
+        let proposal =
             tokio::time::timeout(Duration::from_micros(PROBE_SEND_TIMEOUT_US), shared.leader.propose(vec![op])).await;
-        match asked {
+        match proposal {
             Ok(Ok(outcomes)) if outcomes.first() == Some(&Outcome::Done) => {
                 tracing::info!(circuit = %target, "probing a target whose circuit breaker is open");
                 Some(probe)
@@ -220,16 +220,16 @@ impl Circuits {
             return;
         }
         let Some(shared) = &self.shared else { return };
-        let went = CallResults::from_outcome(end);
-        if went == CallResults::default()
-            || went.answered && !shared.has_results_for(target)
+        let results = CallResults::from_outcome(end);
+        if results == CallResults::default()
+            || results.answered && !shared.has_results_for(target)
             || shared.limits.failures == 0
         {
             return;
         }
         let mut pending = shared.pending.lock();
         let calls = pending.calls.entry(target.clone()).or_default();
-        *calls = calls.merge(went, shared.limits.failures);
+        *calls = calls.merge(results, shared.limits.failures);
         drop(pending);
         shared.wake.notify_one();
     }
@@ -277,9 +277,9 @@ impl CircuitReporter {
 
     fn requeue(&self, earlier: PendingReports) {
         let mut pending = self.pending.lock();
-        for (target, went) in earlier.calls {
+        for (target, results) in earlier.calls {
             let later = pending.calls.remove(&target).unwrap_or_default();
-            pending.calls.insert(target, went.merge(later, self.limits.failures));
+            pending.calls.insert(target, results.merge(later, self.limits.failures));
         }
         pending.probes.extend(earlier.probes);
     }
@@ -287,13 +287,13 @@ impl CircuitReporter {
 
 impl PendingReports {
     fn ops(&self, limits: CircuitLimits) -> Vec<Op> {
-        let op = |target: &Arc<str>, went: CallResults, probe| {
-            let CallResults { answered, failures } = went;
+        let op = |target: &Arc<str>, results: CallResults, probe| {
+            let CallResults { answered, failures } = results;
             Op::ReportCalls { target: target.clone(), answered, failures, probe, limits }
         };
-        let probes = self.probes.iter().map(|(target, id, went)| op(target, *went, Some(*id)));
-        let calls = self.calls.iter().filter(|(_, went)| **went != CallResults::default());
-        probes.chain(calls.map(|(target, went)| op(target, *went, None))).collect()
+        let probes = self.probes.iter().map(|(target, id, results)| op(target, *results, Some(*id)));
+        let calls = self.calls.iter().filter(|(_, results)| **results != CallResults::default());
+        probes.chain(calls.map(|(target, results)| op(target, *results, None))).collect()
     }
 }
 
@@ -345,8 +345,8 @@ impl fmt::Debug for Probe {
 
 impl Drop for Probe {
     fn drop(&mut self) {
-        let Some(went) = self.went.take() else { return };
-        self.shared.pending.lock().probes.push((self.target.clone(), self.id, went));
+        let Some(results) = self.went.take() else { return };
+        self.shared.pending.lock().probes.push((self.target.clone(), self.id, results));
         self.shared.wake.notify_one();
     }
 }

@@ -49,40 +49,41 @@ impl CloudIdentities {
         if !target.uses_identity() {
             return None;
         }
-        let within = match target.auth {
+        let scope_or_region = match target.auth {
             Auth::Azure => config.upstream.azure_scope.clone(),
             Auth::Aws => target.region.clone(),
             Auth::Google | Auth::Key => String::new(),
         };
-        let wanted = TokenParams { auth: target.auth, role: target.role.clone(), within, is_for_s3: false };
+        let params =
+            TokenParams { auth: target.auth, role: target.role.clone(), within: scope_or_region, is_for_s3: false };
         let mut known = self.0.lock();
         known.retain(|_, identity| identity.strong_count() > 0);
-        known.get(&wanted).and_then(Weak::upgrade).or_else(|| {
-            let identity = Arc::new(CloudIdentity::new(wanted.clone(), config.cloud_variables.clone()));
-            known.insert(wanted, Arc::downgrade(&identity));
+        known.get(&params).and_then(Weak::upgrade).or_else(|| {
+            let identity = Arc::new(CloudIdentity::new(params.clone(), config.cloud_variables.clone()));
+            known.insert(params, Arc::downgrade(&identity));
             Some(identity)
         })
     }
 }
 
 /// Returns this machine's own cloud identity, for services that are not targets.
-pub(crate) fn machine_identity(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let wanted = TokenParams { auth, role: String::new(), within: within.to_owned(), is_for_s3: false };
-    Arc::new(CloudIdentity::new(wanted, variables.clone()))
+pub(crate) fn machine_identity(auth: Auth, scope_or_region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
+    let params = TokenParams { auth, role: String::new(), within: scope_or_region.to_owned(), is_for_s3: false };
+    Arc::new(CloudIdentity::new(params, variables.clone()))
 }
 
 /// Returns this machine's AWS identity for S3. It consists of signing keys, even if a Bedrock API key is set.
 pub(crate) fn s3_identity(region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let wanted = TokenParams { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
-    Arc::new(CloudIdentity::new(wanted, variables.clone()))
+    let params = TokenParams { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
+    Arc::new(CloudIdentity::new(params, variables.clone()))
 }
 
 /// Fetches a token.
 ///
 /// # Errors
 /// Returns an error with the name and message of the service that failed. The error contains no secrets.
-async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &TokenParams) -> Result<Token, String> {
-    let TokenParams { auth, role, within, is_for_s3 } = wanted;
+async fn fetch(client: &TokenClient, variables: &CloudVariables, params: &TokenParams) -> Result<Token, String> {
+    let TokenParams { auth, role, within, is_for_s3 } = params;
     let role = Some(role.as_str()).filter(|role| !role.is_empty());
     match auth {
         Auth::Google => google::token(client, variables, role).await,

@@ -25,12 +25,13 @@ const SECOND_US: u64 = 1_000_000;
 
 /// The maximum number of identical rejections per second that are recorded individually.
 ///
-/// `ANONYMOUS_REJECTIONS_MAX` applies instead to rejections without a known API key, and `TOTAL_REJECTIONS_MAX` limits the total.
+/// `ANONYMOUS_REJECTIONS_MAX` applies instead to rejections without a known API key, and `TOTAL_REJECTIONS_MAX` limits
+/// the total.
 const IDENTICAL_REJECTIONS_MAX: u64 = 1_000;
 const ANONYMOUS_REJECTIONS_MAX: u64 = 100;
 const TOTAL_REJECTIONS_MAX: u64 = 3_000;
 
-/// The minimum free disk space for recording decisions. `WAITING_MAX` is the maximum backlog for the database.
+/// The minimum free disk space for recording decisions. `BACKLOG_BYTES_MAX` is the maximum backlog for the database.
 ///
 /// Beyond these limits, only usage records are written, because a request cannot be served without its usage record.
 const FREE_DISK_MIN: u64 = 512 << 20;
@@ -65,10 +66,10 @@ struct RejectionWindow {
 }
 
 impl DecisionRecorder {
-    pub(crate) fn new(journal: Journal, is_wanted: bool) -> Self {
+    pub(crate) fn new(journal: Journal, is_enabled: bool) -> Self {
         let has_room = AtomicBool::new(true);
         let look_us = AtomicU64::new(0);
-        Self(Arc::new(Inner { journal, is_wanted, has_room, look_us, flood: Mutex::default() }))
+        Self(Arc::new(Inner { journal, is_wanted: is_enabled, has_room, look_us, flood: Mutex::default() }))
     }
 
     /// Returns whether the configuration enables the recording of decisions.
@@ -81,9 +82,9 @@ impl DecisionRecorder {
         let Inner { journal, is_wanted, has_room, look_us, .. } = &*self.0;
         if *is_wanted && now_us >= look_us.load(Ordering::Relaxed) {
             look_us.store(now_us + SECOND_US, Ordering::Relaxed);
-            let is_there = journal.disk().is_none_or(|(room, _)| room >= FREE_DISK_MIN)
+            let has_space = journal.disk().is_none_or(|(free_bytes, _)| free_bytes >= FREE_DISK_MIN)
                 && journal.unshipped_bytes() <= BACKLOG_BYTES_MAX;
-            if has_room.swap(is_there, Ordering::Relaxed) && !is_there {
+            if has_room.swap(has_space, Ordering::Relaxed) && !has_space {
                 tracing::warn!(
                     "paused recording admission decisions because the disk is nearly full or the database is \
                      far behind"
@@ -103,9 +104,9 @@ impl DecisionRecorder {
         let mut decision =
             context.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
         let (status, reason) = envelope::status_and_reason(error);
-        let refusal =
+        let rejection =
             decisions::RecordedError { status, reason: reason.into(), sentence: sanitized_message(error).into() };
-        decision.head.refusal = Some(Box::new(refusal));
+        decision.head.refusal = Some(Box::new(rejection));
         // The request might have waited for a limit and then been rejected for another reason.
         decision.head.limit.take_if(|_| !matches!(error, Error::Refused(_)));
         let known =
@@ -117,13 +118,13 @@ impl DecisionRecorder {
     }
 
     fn record_rejection(&self, decision: Decision, reason: &'static str) {
-        let mut flood = self.0.flood.lock();
-        let was_calm = flood.counted.is_empty();
-        let single = flood.keep_or_count(boot_us() / SECOND_US, decision, reason);
-        let begins = was_calm && !flood.counted.is_empty();
-        drop(flood);
+        let mut window = self.0.flood.lock();
+        let was_empty = window.counted.is_empty();
+        let single = window.keep_or_count(boot_us() / SECOND_US, decision, reason);
+        let starts_counting = was_empty && !window.counted.is_empty();
+        drop(window);
         single.into_iter().for_each(|decision| self.write(decision));
-        if begins && let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        if starts_counting && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let this = self.clone();
             runtime.spawn(async move {
                 tokio::time::sleep(Duration::from_micros(SECOND_US)).await;
@@ -153,22 +154,22 @@ impl RejectionWindow {
             self.written.clear();
         }
         let Head { who, terms, limit, .. } = &decision.head;
-        let alike = (*who, reason, terms.pool.clone(), limit.clone());
-        let written = self.written.entry(alike.clone()).or_default();
+        let group = (*who, reason, terms.pool.clone(), limit.clone());
+        let written = self.written.entry(group.clone()).or_default();
         // The first rejection of each group is always recorded, so one caller's flood cannot hide another caller's
         // occasional rejections.
-        let most = if who.key.is_some() { IDENTICAL_REJECTIONS_MAX } else { ANONYMOUS_REJECTIONS_MAX };
-        let is_refusal = matches!(decision.facts.end, AttemptEnd::Refused(_));
-        if !is_refusal || *written == 0 || *written < most && self.all < TOTAL_REJECTIONS_MAX {
+        let maximum = if who.key.is_some() { IDENTICAL_REJECTIONS_MAX } else { ANONYMOUS_REJECTIONS_MAX };
+        let is_rejection = matches!(decision.facts.end, AttemptEnd::Refused(_));
+        if !is_rejection || *written == 0 || *written < maximum && self.all < TOTAL_REJECTIONS_MAX {
             (*written, self.all) = (*written + 1, self.all + 1);
             return Some(decision);
         }
-        match self.counted.get_mut(&alike) {
+        match self.counted.get_mut(&group) {
             Some(Decision { at_us, facts: DecisionDetails { end: AttemptEnd::Refused(first), .. }, .. }) => {
                 first.more += 1;
                 first.more_within_us = first.more_within_us.max(decision.at_us.saturating_sub(*at_us));
             }
-            _ => drop(self.counted.insert(alike, decision)),
+            _ => drop(self.counted.insert(group, decision)),
         }
         None
     }
@@ -197,7 +198,7 @@ fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
 
 /// Returns an error's message without any content from the request body and without retry delays.
 fn sanitized_message(error: &Error) -> String {
-    let said = match error {
+    let text = match error {
         Error::Invalid { param: Some(param), .. } => return format!("`{}` is invalid", truncate_input(param)),
         Error::Invalid { param: None, .. } => "the request is invalid",
         Error::Rule { .. } => "a guardrail or request policy blocked the request",
@@ -213,7 +214,7 @@ fn sanitized_message(error: &Error) -> String {
             return cause.trim_end_matches('.').to_owned();
         }
     };
-    said.to_owned()
+    text.to_owned()
 }
 
 #[cfg(test)]

@@ -19,11 +19,11 @@ impl DuplicateInstances {
     /// This node's data was last used somewhere else.
     pub const COPIED_DATA: &'static str = "copied_data";
 
-    /// Sets the description for a kind of duplicate, or clears it if `what` is `None`.
-    pub fn set(&self, kind: &'static str, what: Option<String>) {
+    /// Sets the description for a kind of duplicate, or clears it if `description` is `None`.
+    pub fn set(&self, kind: &'static str, description: Option<String>) {
         let mut known = self.0.lock();
-        match what {
-            Some(what) => drop(known.insert(kind, what)),
+        match description {
+            Some(description) => drop(known.insert(kind, description)),
             None => drop(known.remove(kind)),
         }
     }
@@ -31,6 +31,6 @@ impl DuplicateInstances {
     /// Returns all current duplicates.
     pub fn all(&self) -> Vec<(&'static str, String)> {
         let known = self.0.lock();
-        known.iter().map(|(kind, what)| (*kind, what.clone())).collect()
+        known.iter().map(|(kind, description)| (*kind, description.clone())).collect()
     }
 }

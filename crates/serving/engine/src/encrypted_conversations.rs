@@ -29,16 +29,16 @@ impl EncryptedConversations {
         key_id: [u8; 16],
         response: &StoredResponse,
         before: &[String],
-        most: u64,
+        total_max: u64,
     ) -> Result<bool, sqlx::Error> {
-        let sealed = |text: &str| match encryption::is_enabled() {
+        let encrypted = |text: &str| match encryption::is_enabled() {
             true => [ENCRYPTED_PREFIX, &STANDARD.encode(encryption::encrypt(&response.id, text.as_bytes()))].concat(),
             false => self.firewall.encrypt(&response.id, text),
         };
-        let input = sealed(&response.input);
-        let text = sealed(&response.response);
-        let sealed = StoredResponse { input, response: text, ..response.clone() };
-        self.conversations.store(key_id, &sealed, before, most).await
+        let input = encrypted(&response.input);
+        let text = encrypted(&response.response);
+        let encrypted = StoredResponse { input, response: text, ..response.clone() };
+        self.conversations.store(key_id, &encrypted, before, total_max).await
     }
 
     pub async fn get(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
@@ -57,10 +57,10 @@ impl EncryptedConversations {
     fn decrypt(&self, response: StoredResponse) -> Result<StoredResponse, sqlx::Error> {
         let opened = |text: String| {
             let opened = match text.strip_prefix(ENCRYPTED_PREFIX) {
-                Some(sealed) => STANDARD
-                    .decode(sealed)
+                Some(encrypted) => STANDARD
+                    .decode(encrypted)
                     .ok()
-                    .and_then(|sealed| String::from_utf8(encryption::decrypt(&response.id, sealed).ok()?).ok()),
+                    .and_then(|encrypted| String::from_utf8(encryption::decrypt(&response.id, encrypted).ok()?).ok()),
                 None => self.firewall.decrypt(&response.id, text),
             };
             opened.ok_or_else(|| {

@@ -40,20 +40,20 @@ pub fn respond_with_subject(error: &Error, subject: &Subject<'_>, family: Family
 fn build_response(
     error: &Error,
     subject: &Subject<'_>,
-    shape: &ErrorClass,
+    class: &ErrorClass,
     family: Family,
     id: RequestId,
 ) -> Response<Body> {
-    let mut response = Response::new(Body::from(body(error, subject, shape, family, id).to_string()));
-    let status = error_body::status(shape.status.as_u16(), family);
-    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(shape.status);
+    let mut response = Response::new(Body::from(body(error, subject, class, family, id).to_string()));
+    let status = error_body::status(class.status.as_u16(), family);
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(class.status);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     if let Some(after) = error.retry_after() {
         headers.insert(RETRY_AFTER, HeaderValue::from(ceil_units(after, Duration::from_secs(1))));
         headers.insert(RETRY_AFTER_MS, HeaderValue::from(ceil_units(after, Duration::from_millis(1))));
     }
-    if shape.is_final {
+    if class.is_final {
         headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));
     }
     if *error == Error::NoWebSocket {
@@ -69,19 +69,19 @@ fn build_response(
 /// Codex shows its own message for `insufficient_quota`, and retries a 402 five times. With the `usage_limit_reached`
 /// type, it stops and shows the message in the header. Source: Codex 0.177.3, in `tests/agents/spent.py`.
 pub fn codex_quota_response(error: &Error, subject: &Subject<'_>, id: RequestId) -> Option<Response<Body>> {
-    let spent = Some(classify(error)).filter(|shape| shape.is_final)?;
-    let shape = ErrorClass { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
+    let spent = Some(classify(error)).filter(|class| class.is_final)?;
+    let class = ErrorClass { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
     let sentence =
         message(error, subject, Family::Openai, id).replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
-    let mut response = build_response(error, subject, &shape, Family::Openai, id);
+    let mut response = build_response(error, subject, &class, Family::Openai, id);
     response.headers_mut().insert("x-codex-promo-message", sentence.trim_end_matches('.').parse().ok()?);
     Some(response)
 }
 
 /// Returns an error's HTTP status and machine-readable code.
 pub(crate) fn status_and_reason(error: &Error) -> (u16, &'static str) {
-    let shape = classify(error);
-    (shape.status.as_u16(), shape.code.unwrap_or(shape.kind))
+    let class = classify(error);
+    (class.status.as_u16(), class.code.unwrap_or(class.kind))
 }
 
 /// Returns the body of an error response.
@@ -96,9 +96,9 @@ pub fn event(error: &Error, family: Family, id: RequestId) -> String {
 
 /// Returns an error as a WebSocket event.
 pub fn socket_event(error: &Error, id: RequestId) -> String {
-    let shape = classify(error);
-    let error = body(error, &Subject::default(), &shape, Family::Openai, id)["error"].take();
-    json!({"type": "error", "status": shape.status.as_u16(), "error": error}).to_string()
+    let class = classify(error);
+    let error = body(error, &Subject::default(), &class, Family::Openai, id)["error"].take();
+    json!({"type": "error", "status": class.status.as_u16(), "error": error}).to_string()
 }
 
 /// Converts an error response into a WebSocket event, including headers such as `Retry-After`.
@@ -106,8 +106,9 @@ pub async fn as_socket_event(reply: Response<Body>) -> Value {
     let (head, body) = reply.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
     let status = if head.status.is_success() { StatusCode::BAD_GATEWAY } else { head.status }.as_u16();
-    let own = serde_json::from_slice::<Value>(&body).ok().and_then(|mut said| said.get_mut("error").map(Value::take));
-    let error = own.filter(Value::is_object).unwrap_or_else(|| {
+    let error_object =
+        serde_json::from_slice::<Value>(&body).ok().and_then(|mut parsed| parsed.get_mut("error").map(Value::take));
+    let error = error_object.filter(Value::is_object).unwrap_or_else(|| {
         error_body::from_failure(&dialects::parse_error(Family::Openai, status, &body), Family::Openai, "")["error"]
             .take()
     });
@@ -128,9 +129,9 @@ pub fn as_event(error: &str, family: Family) -> String {
 
 /// Converts a gateway error into the form of an upstream error, with OpenAI's error code.
 pub fn failure(error: &Error) -> Failure {
-    let shape = classify(error);
-    let code = shape.code.unwrap_or(shape.kind).to_owned();
-    Failure { status: shape.status.as_u16(), message: error.to_string(), code: Some(code), ..Failure::default() }
+    let class = classify(error);
+    let code = class.code.unwrap_or(class.kind).to_owned();
+    Failure { status: class.status.as_u16(), message: error.to_string(), code: Some(code), ..Failure::default() }
 }
 
 /// Returns an upstream error with its code replaced by the OpenAI equivalent.
@@ -204,7 +205,7 @@ fn classify(error: &Error) -> ErrorClass {
             (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded"))
         }
         Error::BodyTimeout => (StatusCode::REQUEST_TIMEOUT, invalid, Some("request_timeout")),
-        Error::Refused(refusal) => classify_rejection(refusal),
+        Error::Refused(rejection) => classify_rejection(rejection),
         Error::KeyReused => (StatusCode::BAD_REQUEST, invalid, Some("idempotency_key_reused")),
         Error::OutcomeUnknown => (StatusCode::CONFLICT, invalid, Some("idempotency_outcome_unknown")),
         Error::KeysUnavailable
@@ -253,12 +254,12 @@ fn classify(error: &Error) -> ErrorClass {
     ErrorClass { status, kind, code, param, is_final }
 }
 
-fn classify_rejection(refusal: &Rejection) -> (StatusCode, &'static str, Option<&'static str>) {
+fn classify_rejection(rejection: &Rejection) -> (StatusCode, &'static str, Option<&'static str>) {
     let kind = |dimension: &Dimension| match dimension {
         Dimension::Tokens | Dimension::InputTokens | Dimension::OutputTokens => "tokens",
         _ => "requests",
     };
-    match refusal {
+    match rejection {
         Rejection::Tenant { dimension, .. } | Rejection::NeverFits { dimension, .. } if is_quota(*dimension) => {
             (StatusCode::TOO_MANY_REQUESTS, "insufficient_quota", Some("insufficient_quota"))
         }
@@ -278,14 +279,14 @@ fn classify_rejection(refusal: &Rejection) -> (StatusCode, &'static str, Option<
     }
 }
 
-fn body(error: &Error, subject: &Subject<'_>, shape: &ErrorClass, family: Family, id: RequestId) -> Value {
+fn body(error: &Error, subject: &Subject<'_>, class: &ErrorClass, family: Family, id: RequestId) -> Value {
     let words = error_body::ErrorContent {
-        status: shape.status.as_u16(),
+        status: class.status.as_u16(),
         message: &message(error, subject, family, id),
-        kind: shape.kind,
-        param: shape.param.as_deref(),
-        code: shape.code,
-        details: details(error, subject, shape),
+        kind: class.kind,
+        param: class.param.as_deref(),
+        code: class.code,
+        details: details(error, subject, class),
     };
     error_body::build(&words, family, &id.to_string())
 }
@@ -305,14 +306,14 @@ fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) 
 }
 
 /// Returns the retry delay as error details in Google's format.
-fn details(error: &Error, subject: &Subject<'_>, shape: &ErrorClass) -> Value {
+fn details(error: &Error, subject: &Subject<'_>, class: &ErrorClass) -> Value {
     let Some(after) = error.retry_after() else { return json!([]) };
     let delay = format!("{}s", ceil_units(after, Duration::from_secs(1)));
     let retry = json!({"@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": delay});
-    if shape.status != StatusCode::TOO_MANY_REQUESTS {
+    if class.status != StatusCode::TOO_MANY_REQUESTS {
         return json!([retry]);
     }
-    let violation = json!({"subject": shape.code, "description": error.describe(subject)});
+    let violation = json!({"subject": class.code, "description": error.describe(subject)});
     json!([{"@type": "type.googleapis.com/google.rpc.QuotaFailure", "violations": [violation]}, retry])
 }
 

@@ -374,7 +374,7 @@ impl Error {
     /// Returns the message for the client, with the names and limits that `subject` adds.
     pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
         match self {
-            Self::Refused(refusal) => rejection_message(refusal, subject),
+            Self::Refused(rejection) => rejection_message(rejection, subject),
             Self::OutsideRegions { regions } => outside_regions(regions, subject),
             Self::UpstreamBusy { .. }
             | Self::UpstreamWithoutCredit
@@ -427,8 +427,8 @@ impl Error {
 }
 
 impl From<Rejection> for Error {
-    fn from(refusal: Rejection) -> Self {
-        Self::Refused(refusal)
+    fn from(rejection: Rejection) -> Self {
+        Self::Refused(rejection)
     }
 }
 
@@ -460,8 +460,8 @@ fn outside_regions(regions: &str, subject: &Subject<'_>) -> String {
     )
 }
 
-fn no_memory_message(is_of_key: bool) -> &'static str {
-    match is_of_key {
+fn no_memory_message(is_key_limit: bool) -> &'static str {
+    match is_key_limit {
         true => "This API key has too many large requests queued or in progress.",
         false => "This gateway node has too many large requests queued or in progress.",
     }

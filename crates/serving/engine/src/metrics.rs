@@ -1,7 +1,7 @@
 //! Prometheus metrics, named as in the seed project.
 //!
 //! Labeled children are resolved once at startup, so that the hot path does no hashing. Per-pool and per-target series
-//! are rendered from the state of the board and the targets.
+//! are rendered from the state of the limits and the targets.
 
 mod capacity;
 pub mod findings;
@@ -161,7 +161,7 @@ impl Metrics {
              without limits.",
             &["mode"],
         )?;
-        let ended = counters("tokligence_requests_total", "Inference requests, by outcome.", &["outcome"])?;
+        let outcomes = counters("tokligence_requests_total", "Inference requests, by outcome.", &["outcome"])?;
         let loops = counters(
             "tokligence_tool_loops_total",
             "Requests with a repeated tool call, by the action taken.",
@@ -205,7 +205,7 @@ impl Metrics {
             tool_loops: ["warned", "refused"].map(|action| loops.with_label_values(&[action])),
             overhead,
             upstream: [first_byte, whole],
-            ended: ["ok", "refused", "cut"].map(|outcome| ended.with_label_values(&[outcome])),
+            ended: ["ok", "refused", "cut"].map(|outcome| outcomes.with_label_values(&[outcome])),
             tokens: ["prompt", "completion"].map(|kind| tokens.with_label_values(&[kind])),
             left_out: counters(
                 "tokligence_request_members_left_out_total",
@@ -226,8 +226,8 @@ impl Metrics {
     }
 
     /// Counts a request in which a tool call repeats.
-    pub fn record_tool_loop(&self, is_refused: bool) {
-        self.tool_loops[usize::from(is_refused)].inc();
+    pub fn record_tool_loop(&self, is_rejected: bool) {
+        self.tool_loops[usize::from(is_rejected)].inc();
     }
 
     /// Returns the registry, so that other crates can register their metrics.
@@ -273,8 +273,8 @@ impl Metrics {
         self.upstream[1].with_label_values(&[target]).observe(Duration::from_micros(us).as_secs_f64());
     }
 
-    pub fn record_outcome(&self, ended: RequestOutcome) {
-        self.ended[ended as usize].inc();
+    pub fn record_outcome(&self, outcome: RequestOutcome) {
+        self.ended[outcome as usize].inc();
     }
 
     pub fn record_settlement(&self, prompt: u64, completion: u64, reserved: u64) {
@@ -288,26 +288,26 @@ impl Metrics {
     /// # Errors
     ///
     /// Returns an error if a metric cannot be encoded, which indicates a bug.
-    pub fn render(&self, board: &dyn LimitStatus, identity: &Identity) -> prometheus::Result<Vec<u8>> {
-        let waiting = board.queued_by_priority();
+    pub fn render(&self, limit_status: &dyn LimitStatus, identity: &Identity) -> prometheus::Result<Vec<u8>> {
+        let waiting = limit_status.queued_by_priority();
         for priority in 0..self.waits.len().max(waiting.len()) {
             let depth = i64::try_from(waiting.get(priority).copied().unwrap_or(0)).unwrap_or(i64::MAX);
             self.queue_depth.with_label_values(&[priority.to_string()]).set(depth);
         }
         self.fill_lookups(identity);
-        let new = board.starvation_prevented().saturating_sub(self.starvation_prevented.get());
+        let new = limit_status.starvation_prevented().saturating_sub(self.starvation_prevented.get());
         self.starvation_prevented.inc_by(new);
-        self.lease_age.set(board.lease_age().unwrap_or_default().as_secs_f64());
-        self.inversion.set(board.inversion_max().as_secs_f64() * 1_000.0);
+        self.lease_age.set(limit_status.lease_age().unwrap_or_default().as_secs_f64());
+        self.inversion.set(limit_status.inversion_max().as_secs_f64() * 1_000.0);
         let down = identity.stores_are_down();
-        self.fill_degraded(&board.degraded_modes(), down.then(|| identity.mode()));
-        let (from_shares, without_limits) = board.served_without_lease();
+        self.fill_degraded(&limit_status.degraded_modes(), down.then(|| identity.mode()));
+        let (from_shares, without_limits) = limit_status.served_without_lease();
         for (counter, served) in self.served_without_lease.iter().zip([from_shares, without_limits]) {
             counter.inc_by(served.saturating_sub(counter.get()));
         }
         let mut out = Vec::with_capacity(16 << 10);
         TextEncoder::new().encode(&self.registry.gather(), &mut out)?;
-        capacity::write(&mut out, &board.pools());
+        capacity::write(&mut out, &limit_status.pools());
         Ok(out)
     }
 

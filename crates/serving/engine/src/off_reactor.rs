@@ -64,11 +64,11 @@ async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
     let lane = &LANES[usize::from(body.len() >= HUGE_BODY_BYTES_MIN)];
-    let turn = lane.acquire().await.map_err(|_| Error::Internal)?;
+    let permit = lane.acquire().await.map_err(|_| Error::Internal)?;
     let body = body.clone();
     let done = tokio::task::spawn_blocking(move || {
         // The permit is held until the work finishes, even if the caller has stopped waiting.
-        let _turn = turn;
+        let _turn = permit;
         work(&body)
     });
     done.await.map_err(|_| Error::Internal)

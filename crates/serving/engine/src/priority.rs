@@ -55,16 +55,18 @@ pub struct ScheduledPriorities {
 impl ScheduledPriorities {
     /// Applies the schedules that are in effect. A key whose priority was set manually keeps that priority.
     pub fn set(&self, rules: &TimeRules) {
-        let subjects = rules.rules().iter().flat_map(|rule| &rule.sets).map(|(of, _)| of);
-        let in_force = subjects.filter_map(|of| match rules.value(of, TimedKind::Priority) {
-            Some((TimedValue::Priority(priority), _)) if rules.manual_override(of, TimedKind::Priority).is_none() => {
-                Some((of.clone(), Priority(priority)))
+        let subjects = rules.rules().iter().flat_map(|rule| &rule.sets).map(|(subject, _)| subject);
+        let active = subjects.filter_map(|subject| match rules.value(subject, TimedKind::Priority) {
+            Some((TimedValue::Priority(priority), _))
+                if rules.manual_override(subject, TimedKind::Priority).is_none() =>
+            {
+                Some((subject.clone(), Priority(priority)))
             }
             _ => None,
         });
-        let in_force: BTreeMap<_, _> = in_force.collect();
-        self.is_set.store(!in_force.is_empty(), Ordering::Release);
-        *self.of.write() = Arc::new(in_force);
+        let active: BTreeMap<_, _> = active.collect();
+        self.is_set.store(!active.is_empty(), Ordering::Release);
+        *self.of.write() = Arc::new(active);
     }
 
     /// Returns the scheduled priority of a caller's key, if any.
@@ -75,17 +77,17 @@ impl ScheduledPriorities {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
         }
-        let of = self.of.read().clone();
+        let by_subject = self.of.read().clone();
         let key = TimedSubject::Tenant(Scope { kind: ScopeKind::Key, id: caller.key_id });
-        let of_tier = || {
+        let tier_priority = || {
             let is_its = caller.priority == caller.tier.priority();
-            is_its.then(|| of.get(&TimedSubject::Tier(caller.tier.as_str().into()))).flatten()
+            is_its.then(|| by_subject.get(&TimedSubject::Tier(caller.tier.as_str().into()))).flatten()
         };
-        of.get(&key).or_else(of_tier).copied()
+        by_subject.get(&key).or_else(tier_priority).copied()
     }
 }
 
-/// Chooses the priority of a request, clamped to the configured levels. `by_time` is the key's scheduled priority, if
+/// Chooses the priority of a request, clamped to the configured levels. `scheduled` is the key's scheduled priority, if
 /// it has one.
 ///
 /// # Errors
@@ -93,38 +95,40 @@ impl ScheduledPriorities {
 /// Returns an error if the priority header is invalid, even when priorities are disabled.
 pub fn choose(
     caller: &Caller,
-    by_time: Option<Priority>,
+    scheduled: Option<Priority>,
     headers: &HeaderMap,
     service: RequestedTier,
     priorities: Priorities,
 ) -> Result<Priority, Error> {
     let last = priorities.levels.saturating_sub(1);
-    let asked = requested_priority(headers, last)?;
+    let requested = requested_priority(headers, last)?;
     if let Some(only) = priorities.only {
         return Ok(only.min(Priority(last)));
     }
-    let own = by_time.unwrap_or(caller.priority);
-    let wanted = match (asked, service) {
-        (Some(asked), _) => asked,
-        (None, RequestedTier::Priority) => caller.ceiling.0.min(own.0),
-        (None, RequestedTier::Flex) => own.0.saturating_add(2),
-        (None, RequestedTier::Usual) => own.0,
+    let key_priority = scheduled.unwrap_or(caller.priority);
+    let desired = match (requested, service) {
+        (Some(requested), _) => requested,
+        (None, RequestedTier::Priority) => caller.ceiling.0.min(key_priority.0),
+        (None, RequestedTier::Flex) => key_priority.0.saturating_add(2),
+        (None, RequestedTier::Usual) => key_priority.0,
     };
-    let may = caller.ceiling.0.min(own.0);
-    Ok(Priority(wanted.max(may).min(last)))
+    let may = caller.ceiling.0.min(key_priority.0);
+    Ok(Priority(desired.max(may).min(last)))
 }
 
-/// Returns the time that a request can wait for capacity: the timeout header capped at `most`, or `usual` without the
-/// header.
+/// Returns the time that a request can wait for capacity: the timeout header capped at `maximum`, or `default_wait`
+/// without the header.
 ///
 /// # Errors
 ///
 /// Returns an error if the header is not a whole number of milliseconds.
-pub fn max_wait(headers: &HeaderMap, usual: Duration, most: Duration) -> Result<Duration, Error> {
-    let Some(value) = headers.get(const { HeaderName::from_static(TIMEOUT_HEADER) }) else { return Ok(usual) };
+pub fn max_wait(headers: &HeaderMap, default_wait: Duration, maximum: Duration) -> Result<Duration, Error> {
+    let Some(value) = headers.get(const { HeaderName::from_static(TIMEOUT_HEADER) }) else { return Ok(default_wait) };
     let millis = value.to_str().ok().and_then(|text| text.trim().parse::<u64>().ok());
     let problem = "The X-Tokligence-Timeout-Ms header must be a whole number of milliseconds.";
-    millis.map(|millis| Duration::from_millis(millis).min(most)).ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
+    millis
+        .map(|millis| Duration::from_millis(millis).min(maximum))
+        .ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
 }
 
 /// Reads the priority header. `last` is the lowest configured priority, which ends the range that an error recommends.

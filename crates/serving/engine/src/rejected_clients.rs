@@ -13,11 +13,11 @@ const REMEMBERED_MAX: usize = 1_000;
 pub struct RejectedClients(Arc<Mutex<BTreeSet<(IpAddr, &'static str)>>>);
 
 impl RejectedClients {
-    /// Logs the event `did` for a client address, unless that pair has already been logged.
-    pub fn log(&self, client: IpAddr, did: &'static str, cause: &dyn std::fmt::Display) {
+    /// Logs the event `event` for a client address, unless that pair has already been logged.
+    pub fn log(&self, client: IpAddr, event: &'static str, cause: &dyn std::fmt::Display) {
         let mut known = self.0.lock();
-        if known.len() < REMEMBERED_MAX && known.insert((client, did)) {
-            tracing::warn!(%client, %cause, "{did}");
+        if known.len() < REMEMBERED_MAX && known.insert((client, event)) {
+            tracing::warn!(%client, %cause, "{event}");
         }
     }
 }

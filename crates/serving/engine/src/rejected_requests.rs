@@ -66,11 +66,11 @@ struct Inner {
 impl RejectedRequests {
     pub fn record(&self, context: &RequestContext, error: &Error, subject: &Subject<'_>) {
         let (status, reason) = envelope::status_and_reason(error);
-        let limit_of = match error {
+        let limit_owner = match error {
             Error::Refused(Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. }) => Some(*scope),
             _ => None,
         };
-        let refused = RejectedRequest {
+        let rejected = RejectedRequest {
             at_us: base::clock::wall_us(),
             id: context.arrival.id,
             status,
@@ -79,22 +79,23 @@ impl RejectedRequests {
             key: context.caller.as_ref().map(|caller| (caller.key_id, caller.key_name.clone())),
             client: context.arrival.client,
             model: context.pool.clone(),
-            limit_of,
+            limit_of: limit_owner,
         };
-        self.add_to_burst(&refused);
-        let mut kept = self.0.kept.lock();
-        if kept.len() == ENTRIES_MAX {
-            kept.pop_front();
+        self.add_to_burst(&rejected);
+        let mut recent = self.0.kept.lock();
+        if recent.len() == ENTRIES_MAX {
+            recent.pop_front();
         }
-        kept.push_back(refused);
+        recent.push_back(rejected);
     }
 
-    fn add_to_burst(&self, refused: &RejectedRequest) {
-        let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
+    fn add_to_burst(&self, rejected: &RejectedRequest) {
+        let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_of);
         let mut bursts = self.0.bursts.lock();
         let is_first = bursts.is_empty();
-        let burst = bursts.entry(alike).or_insert_with(|| Burst { count: 0, first: refused.clone(), last: refused.id });
-        (burst.count, burst.last) = (burst.count + 1, refused.id);
+        let burst =
+            bursts.entry(burst_key).or_insert_with(|| Burst { count: 0, first: rejected.clone(), last: rejected.id });
+        (burst.count, burst.last) = (burst.count + 1, rejected.id);
         drop(bursts);
         if is_first && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let this = self.clone();
@@ -121,18 +122,18 @@ impl RejectedRequests {
         }
     }
 
-    /// Returns up to `most` rejected requests that match `is_wanted`, newest first.
-    pub fn latest(&self, most: usize, is_wanted: impl Fn(&RejectedRequest) -> bool) -> Vec<RejectedRequest> {
-        self.0.kept.lock().iter().rev().filter(|refused| is_wanted(refused)).take(most).cloned().collect()
+    /// Returns up to `limit` rejected requests that match `predicate`, newest first.
+    pub fn latest(&self, limit: usize, predicate: impl Fn(&RejectedRequest) -> bool) -> Vec<RejectedRequest> {
+        self.0.kept.lock().iter().rev().filter(|rejected| predicate(rejected)).take(limit).cloned().collect()
     }
 
     /// Groups the rejections since `wall_us` by key, reason and limit owner. Returns the count and the latest request
     /// of each group, largest group first.
     pub fn groups_since(&self, wall_us: u64) -> Vec<(u64, RejectedRequest)> {
         let mut counts: BTreeMap<BurstKey, (u64, RejectedRequest)> = BTreeMap::new();
-        for refused in self.0.kept.lock().iter().rev().take_while(|refused| refused.at_us >= wall_us) {
-            let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
-            counts.entry(alike).or_insert_with(|| (0, refused.clone())).0 += 1;
+        for rejected in self.0.kept.lock().iter().rev().take_while(|rejected| rejected.at_us >= wall_us) {
+            let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_of);
+            counts.entry(burst_key).or_insert_with(|| (0, rejected.clone())).0 += 1;
         }
         let mut counts: Vec<_> = counts.into_values().collect();
         counts.sort_by_key(|(count, _)| std::cmp::Reverse(*count));

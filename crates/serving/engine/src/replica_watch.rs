@@ -51,9 +51,9 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
     let mut watched: BTreeMap<Arc<str>, (Arc<Pool>, AbortOnDropHandle<()>)> = BTreeMap::new();
     loop {
         let pools: Vec<Arc<Pool>> = app.pools.all().into_iter().filter(|pool| pool.replicas.is_some()).collect();
-        let leads = reporter.may_run() && leader.with_state(|state| state.has_release(3));
-        watched.retain(|_, (known, _)| leads && pools.iter().any(|pool| Arc::ptr_eq(pool, known)));
-        for pool in pools.iter().filter(|_| leads) {
+        let is_leader = reporter.may_run() && leader.with_state(|state| state.has_release(3));
+        watched.retain(|_, (known, _)| is_leader && pools.iter().any(|pool| Arc::ptr_eq(pool, known)));
+        for pool in pools.iter().filter(|_| is_leader) {
             let Some(config) = pool.replicas.clone().filter(|_| !watched.contains_key(&pool.label)) else {
                 continue;
             };
@@ -76,10 +76,10 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
         });
         let rest =
             if pools.is_empty() && gone.is_empty() { IDLE_POLL_INTERVAL } else { Duration::from_micros(TICK_US) };
-        if leads && !gone.is_empty() {
+        if is_leader && !gone.is_empty() {
             // If this proposal is lost, the next iteration makes it again.
             reporter.report(&leader.propose(gone).await);
-        } else if leads {
+        } else if is_leader {
             reporter.success();
         }
         let _ = tokio::time::timeout(rest, changes.changed()).await;
@@ -188,11 +188,11 @@ impl ModelWatcher {
             let waiting = queues.iter().filter(|(pool, _)| *pool == id).flat_map(|(_, by_priority)| by_priority).sum();
             Some((set.desired_replicas(waiting, stamp, state.windows().quarter), waiting, (set.wanted, set.waiting)))
         });
-        let Some((needed, waiting, told)) = known else { return };
+        let Some((needed, waiting, published)) = known else { return };
         peaks.retain(|(at, peak)| *peak > needed && at.elapsed() < Duration::from_millis(self.config.keep_ms));
         peaks.push_back((Instant::now(), needed));
         let replicas = peaks.front().map_or(needed, |(_, peak)| *peak);
-        if (replicas, waiting) != told {
+        if (replicas, waiting) != published {
             self.propose(ReplicaChange::Wanted { replicas, waiting }).await;
         }
     }
@@ -211,22 +211,22 @@ impl ModelWatcher {
         let engine = Engine { client: &self.app.client, target: self.pool.first_target(), base };
         let health = watch::Sender::new(None::<Result<EngineMetrics, Arc<str>>>);
         let ask_health = async {
-            let mut was_late = false;
+            let mut was_timeout = false;
             loop {
                 let size = health.borrow().clone().and_then(Result::ok);
                 let found = match (engine.check_health().await, size) {
                     (Ok(()), Some(size)) => Ok(size),
                     (Ok(()), None) => engine.fetch_capacity().await,
-                    (Err(trouble), _) => Err(trouble),
+                    (Err(cause), _) => Err(cause),
                 };
                 reporter.report(&found);
                 // Tolerate a single timeout, because the engine may just be busy.
-                let is_late = matches!(found, Err(EngineError::Late));
-                let is_excused = is_late && !was_late && size.is_some();
-                was_late = is_late;
+                let is_timeout = matches!(found, Err(EngineError::Late));
+                let is_tolerated = is_timeout && !was_timeout && size.is_some();
+                was_timeout = is_timeout;
                 let rest = if found.is_ok() { HEALTHY_CHECK_INTERVAL } else { UNHEALTHY_CHECK_INTERVAL };
-                if !is_excused {
-                    health.send_replace(Some(found.map_err(|trouble| trouble.to_string().into())));
+                if !is_tolerated {
+                    health.send_replace(Some(found.map_err(|cause| cause.to_string().into())));
                 }
                 sleep(rest).await;
             }
@@ -259,7 +259,7 @@ impl ModelWatcher {
             Ok(size) => match engine.fetch_load(size, &self.config).await {
                 // The health check decides whether the engine is hung.
                 Err(EngineError::Late) => return,
-                read => read.map_err(|trouble| trouble.to_string().into()),
+                read => read.map_err(|cause| cause.to_string().into()),
             },
             Err(problem) => Err(problem),
         };

@@ -152,8 +152,8 @@ impl RequestContext {
         let caller = self.caller.as_deref();
         let limits = match (error, caller) {
             (Error::Refused(Rejection::Tenant { scope, .. }), Some(caller)) => {
-                let mut own = caller.tenants.iter().chain(caller.model_tenants());
-                admission.active_limits(*scope, own.find(|limits| limits.scope == *scope))
+                let mut tenants = caller.tenants.iter().chain(caller.model_tenants());
+                admission.active_limits(*scope, tenants.find(|limits| limits.scope == *scope))
             }
             _ => None,
         };

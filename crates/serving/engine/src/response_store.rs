@@ -238,14 +238,14 @@ impl ResponseStore {
         ttl_us: u64,
     ) -> Result<ClaimResult, Error> {
         // Register the request locally before other nodes can see its claim in the ledger.
-        let right = ResponseClaim::new(self, keyed, id);
+        let claim = ResponseClaim::new(self, keyed, id);
         let KeyedRequest { key, asked, .. } = keyed;
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
         let deadline = clock::boot() + CLAIM_TIMEOUT;
         let mut may_be_claimed = false;
         let decided = loop {
             let cause = match self.leader.propose(vec![op.clone()]).await.as_deref() {
-                Ok([Outcome::Done]) => return Ok(ClaimResult::AnswerRight(right)),
+                Ok([Outcome::Done]) => return Ok(ClaimResult::AnswerRight(claim)),
                 Ok([Outcome::Nothing]) => break Ok(self.current_claim(key).map_or(ClaimResult::Over, ClaimResult::By)),
                 Ok(_) => {
                     tracing::error!("the cluster has reached its limit on active idempotency keys");
@@ -263,7 +263,7 @@ impl ResponseStore {
         };
         if may_be_claimed {
             // This request might still get the key but will not use it, so release the key.
-            tokio::spawn(right.propose_release());
+            tokio::spawn(claim.propose_release());
         }
         decided
     }
@@ -311,19 +311,19 @@ impl raft::ResponseSource for ResponseStore {
 
 /// Encrypts an encoded response if this process has encryption enabled. The result is a plaintext head that identifies
 /// the owner, followed by the whole encrypted response.
-fn encrypt(kept: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+fn encrypt(response: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     if !encryption::is_enabled() {
         return Ok(bytes);
     }
     let head = SavedResponse {
-        version: kept.version,
-        owner: kept.owner.clone(),
+        version: response.version,
+        owner: response.owner.clone(),
         status: ENCRYPTED_STATUS,
         headers: Vec::new(),
-        request: kept.request.clone(),
+        request: response.request.clone(),
         body: Vec::new(),
     };
-    head.encode(&encryption::encrypt(&kept.request, &bytes))
+    head.encode(&encryption::encrypt(&response.request, &bytes))
 }
 
 /// Decrypts a response file if necessary, producing the form that other nodes receive.
@@ -407,10 +407,10 @@ impl ResponseClaim {
     /// Stores the response, evicting the oldest responses if there is not enough space.
     ///
     /// A response that cannot be stored is logged, and the client still receives it.
-    pub async fn save(self, kept: SavedResponse, body: &[u8]) {
+    pub async fn save(self, response: SavedResponse, body: &[u8]) {
         let path = self.store.path(self.request.0);
-        let kept = SavedResponse { owner: hex::encode(self.owner), ..kept };
-        let written = match kept.encode(body).and_then(|bytes| encrypt(&kept, bytes)) {
+        let response = SavedResponse { owner: hex::encode(self.owner), ..response };
+        let written = match response.encode(body).and_then(|bytes| encrypt(&response, bytes)) {
             Ok(bytes) => {
                 let Some(gone) = self.store.room.allocate(self.owner, self.request.0, bytes.len() as u64) else {
                     let request_id = self.request;

@@ -184,9 +184,9 @@ impl TargetLocation {
             Dialect::Marketplace => Ok(Self::Marketplace),
             dialect => {
                 let base = Url::parse(&target.base_url).map_err(|cause| format!("base_url: {cause}"))?;
-                let is_azures = base.query().is_some_and(|query| query.contains("api-version="));
+                let is_azure = base.query().is_some_and(|query| query.contains("api-version="));
                 let form = cloud.map_or_else(
-                    || KeyHeaderFormat::for_dialect(dialect, is_azures),
+                    || KeyHeaderFormat::for_dialect(dialect, is_azure),
                     |cloud| cloud.key_header_format(dialect),
                 );
                 let configured = credential::resolve_key(&form, &target.api_key)?;
@@ -207,9 +207,8 @@ impl Pool {
     ) -> Result<Self, String> {
         let targets = pool.targets(label);
         let model = if pool.upstream_model.is_empty() { label } else { &pool.upstream_model };
-        let is_openais =
-            |target: &gateway_config::Target| matches!(target.dialect, Dialect::Openai | Dialect::Loopback);
-        let tokenizer = pool.tokenizer.resolve(model, targets.iter().all(is_openais));
+        let is_openai = |target: &gateway_config::Target| matches!(target.dialect, Dialect::Openai | Dialect::Loopback);
+        let tokenizer = pool.tokenizer.resolve(model, targets.iter().all(is_openai));
         let weights: Vec<u32> = targets.iter().map(|target| target.weight).collect();
         let built = targets.iter().map(|target| {
             if let Some(known) = known(target) {
@@ -247,19 +246,19 @@ impl Pool {
 
     /// Returns the number of output tokens to reserve per choice.
     ///
-    /// This is the client's limit `asked` if there is one. Otherwise it is the pool's default or `typical_output`,
+    /// This is the client's limit `requested` if there is one. Otherwise it is the pool's default or `typical_output`,
     /// reduced to fit the context window.
     ///
     /// # Errors
     ///
     /// Returns [`Error::ContextLength`] if the input and output do not fit in the context window.
-    pub fn output_max(&self, prompt: u64, asked: Option<u64>, typical_output: u64) -> Result<u64, Error> {
-        let most = self.context_max.unwrap_or(u64::MAX);
-        let left = most.saturating_sub(prompt);
-        let output = asked.unwrap_or_else(|| self.default_output.unwrap_or(typical_output).min(left.max(1)));
+    pub fn output_max(&self, prompt: u64, requested: Option<u64>, typical_output: u64) -> Result<u64, Error> {
+        let context_max = self.context_max.unwrap_or(u64::MAX);
+        let left = context_max.saturating_sub(prompt);
+        let output = requested.unwrap_or_else(|| self.default_output.unwrap_or(typical_output).min(left.max(1)));
         if output > left {
             let needed = prompt.saturating_add(output);
-            return Err(Error::ContextLength { most, needed, prompt, output });
+            return Err(Error::ContextLength { most: context_max, needed, prompt, output });
         }
         Ok(output)
     }
@@ -308,25 +307,25 @@ impl Pool {
     }
 
     /// Returns the index of a conversation's home target, which is the same on every node.
-    pub(crate) fn home_target(&self, begun: u64) -> Option<usize> {
+    pub(crate) fn home_target(&self, conversation_hash: u64) -> Option<usize> {
         let targets = self.targets.iter().zip(&self.weights).map(|(target, &weight)| (&*target.name, weight));
-        home_target::choose(begun, targets)
+        home_target::choose(conversation_hash, targets)
     }
 
-    /// Returns the target indexes in the order in which a request at position `turn` tries them.
-    pub fn rotation(&self, turn: usize) -> impl Iterator<Item = usize> + '_ {
-        self.rotation.order_from(turn)
+    /// Returns the target indexes in the order in which a request at position `position` tries them.
+    pub fn rotation(&self, position: usize) -> impl Iterator<Item = usize> + '_ {
+        self.rotation.order_from(position)
     }
 }
 
 impl Target {
     /// Returns the upstream name of the model that a client requested.
-    pub fn upstream_model(&self, asked: &Arc<str>) -> Arc<str> {
-        let Some(model) = &self.model else { return asked.clone() };
+    pub fn upstream_model(&self, requested: &Arc<str>) -> Arc<str> {
+        let Some(model) = &self.model else { return requested.clone() };
         let (Some((head, tail)), Some((before, behind))) = (&self.around, model.split_once('*')) else {
             return model.clone();
         };
-        let within = asked.strip_prefix(&**head).and_then(|rest| rest.strip_suffix(&**tail)).unwrap_or(asked);
+        let within = requested.strip_prefix(&**head).and_then(|rest| rest.strip_suffix(&**tail)).unwrap_or(requested);
         format!("{before}{within}{behind}").into()
     }
 
@@ -375,12 +374,12 @@ impl Target {
         Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
-    /// Returns the outgoing format and the model's profile for a request that is translated from `came_in` to `to`.
+    /// Returns the outgoing format and the model's profile for a request that is translated from `client_wire` to `to`.
     ///
     /// The format can differ from `to`, because OpenAI serves some models better through its Responses API.
-    pub fn profile(&self, came_in: Wire, to: Wire, model: &str) -> (Wire, Profile) {
+    pub fn profile(&self, client_wire: Wire, to: Wire, model: &str) -> (Wire, Profile) {
         let profile = self.profile_for_wire(to, model);
-        if to == Wire::Chat && came_in != Wire::Chat && self.is_at_openai && profile.prefers_responses_api() {
+        if to == Wire::Chat && client_wire != Wire::Chat && self.is_at_openai && profile.prefers_responses_api() {
             return (Wire::Responses, self.profile_for_wire(Wire::Responses, model));
         }
         (to, profile)
@@ -392,9 +391,9 @@ impl Target {
         if let Some(profile) = self.own.get(wire) {
             return profile;
         }
-        let of = || Profile::lookup(wire, self.host.as_deref(), model);
-        let (usual_wire, usual_model, profile) = self.usual.get_or_init(|| (wire, model.into(), of()));
-        if *usual_wire == wire && **usual_model == *model { *profile } else { of() }
+        let lookup = || Profile::lookup(wire, self.host.as_deref(), model);
+        let (usual_wire, usual_model, profile) = self.usual.get_or_init(|| (wire, model.into(), lookup()));
+        if *usual_wire == wire && **usual_model == *model { *profile } else { lookup() }
     }
 
     /// Returns whether the status of a response to `caller` means that the provider rejects the gateway's own API key.
@@ -432,18 +431,18 @@ impl Target {
             None => (false, host.is_some_and(models::is_openai_host)),
         };
         let host = if has_openai { Some(models::OPENAI_HOST) } else { host };
-        let own = ProfileOverrides::new(&target.takes, host, model.as_deref().unwrap_or(label));
-        let own = own.map_err(|problem| format!("takes: {problem}"))?;
-        let is_openais = is_at_openai || own.get(Wire::Chat).is_some_and(Profile::is_openai);
+        let overrides = ProfileOverrides::new(&target.takes, host, model.as_deref().unwrap_or(label));
+        let overrides = overrides.map_err(|problem| format!("takes: {problem}"))?;
+        let is_openai = is_at_openai || overrides.get(Wire::Chat).is_some_and(Profile::is_openai);
         let output_field = match target.max_tokens_field {
             // OpenAI accepts the newer field name for every model and requires it for some.
-            gateway_config::MaxTokensField::MaxTokens if !is_openais => "max_tokens",
+            gateway_config::MaxTokensField::MaxTokens if !is_openai => "max_tokens",
             gateway_config::MaxTokensField::MaxTokens | gateway_config::MaxTokensField::MaxCompletionTokens => {
                 "max_completion_tokens"
             }
         };
         Ok(Self {
-            own,
+            own: overrides,
             usual: OnceLock::new(),
             name: target.name.as_str().into(),
             own_pool: target.own_pool(label).map(Into::into),

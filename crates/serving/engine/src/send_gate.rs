@@ -51,50 +51,50 @@ impl GateState {
 
 impl SendGate {
     /// Creates a gate that the request has not reached yet.
-    pub fn new(admitted: AdmissionPermit, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
-        let hold = GateState {
-            admitted: Some(admitted),
+    pub fn new(permit: AdmissionPermit, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
+        let state = GateState {
+            admitted: Some(permit),
             passed: GateStatus::NotYet,
             probe,
             circuits,
             target,
             is_duplicate_failure: false,
         };
-        Self(Arc::new(Mutex::new(hold)))
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Returns whether the request may be sent, and records the result. Call this immediately before writing the
     /// request head.
     pub fn try_pass(&self) -> bool {
-        let mut hold = self.lock();
-        hold.passed = match hold.may_call() {
+        let mut state = self.lock();
+        state.passed = match state.may_call() {
             false => GateStatus::Barred,
-            true if hold.admitted.as_mut().is_some_and(AdmissionPermit::may_send) => GateStatus::Yes,
+            true if state.admitted.as_mut().is_some_and(AdmissionPermit::may_send) => GateStatus::Yes,
             true => GateStatus::TooLate,
         };
-        hold.passed == GateStatus::Yes
+        state.passed == GateStatus::Yes
     }
 
     /// Checks in advance whether the request can no longer pass. If so, the request is recorded as stopped at the gate.
     pub(crate) fn has_closed(&self) -> bool {
-        let hold = self.lock();
-        let is_open = hold.may_call() && hold.admitted.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
-        drop(hold);
+        let state = self.lock();
+        let is_open = state.may_call() && state.admitted.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
+        drop(state);
         !is_open && !self.try_pass()
     }
 
     /// Records that the upstream did not process the request. It is not charged, and gets no usage record.
-    pub(crate) fn mark_unprocessed(&self, why: UnprocessedReason) {
-        let mut hold = self.lock();
-        hold.admitted.iter_mut().for_each(AdmissionPermit::mark_unprocessed);
-        hold.passed = GateStatus::Unprocessed(why);
+    pub(crate) fn mark_unprocessed(&self, reason: UnprocessedReason) {
+        let mut state = self.lock();
+        state.admitted.iter_mut().for_each(AdmissionPermit::mark_unprocessed);
+        state.passed = GateStatus::Unprocessed(reason);
     }
 
     /// Gives up on a request that the upstream keeps rejecting without processing it. This counts as a connection
     /// failure.
     pub fn give_up_resending(&self) {
-        let mut hold = self.lock();
-        let message = match hold.passed {
+        let mut state = self.lock();
+        let message = match state.passed {
             GateStatus::Unprocessed(UnprocessedReason::ConnectionClosing) => {
                 "the server keeps closing connections (GOAWAY)"
             }
@@ -103,8 +103,8 @@ impl SendGate {
             }
             _ => return,
         };
-        hold.target.faults.record_failure(Cause::Connection, message.to_owned());
-        hold.passed = GateStatus::NotYet;
+        state.target.faults.record_failure(Cause::Connection, message.to_owned());
+        state.passed = GateStatus::NotYet;
     }
 
     /// Keeps the request's failure from counting toward the circuit breaker, because one broken connection counts once.
@@ -116,9 +116,9 @@ impl SendGate {
     ///
     /// The checks are skipped because the request's usage must be recorded in any case.
     pub fn pass_responded(&self) {
-        let mut hold = self.lock();
-        hold.admitted.iter_mut().for_each(AdmissionPermit::mark_responded);
-        hold.passed = GateStatus::Yes;
+        let mut state = self.lock();
+        state.admitted.iter_mut().for_each(AdmissionPermit::mark_responded);
+        state.passed = GateStatus::Yes;
     }
 
     pub fn lock(&self) -> MutexGuard<'_, GateState> {

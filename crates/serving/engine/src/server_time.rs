@@ -16,11 +16,11 @@ pub(crate) fn retry_after(headers: &HeaderMap, wall_us: u64) -> Option<Duration>
     if let Some(millis) = text("retry-after-ms").and_then(|text| text.parse::<f64>().ok()) {
         return seconds(millis / 1_000.0);
     }
-    let said = text(RETRY_AFTER.as_str())?;
-    if let Ok(said) = said.parse::<f64>() {
-        return seconds(said);
+    let value = text(RETRY_AFTER.as_str())?;
+    if let Ok(value) = value.parse::<f64>() {
+        return seconds(value);
     }
-    Some(Duration::from_micros(http_date(said)?.saturating_sub(server_now(headers, wall_us))))
+    Some(Duration::from_micros(http_date(value)?.saturating_sub(server_now(headers, wall_us))))
 }
 
 fn http_date(text: &str) -> Option<u64> {

@@ -70,15 +70,15 @@ impl RequestedSession {
     ///
     /// Returns [`Error::Invalid`] with the name of the invalid header.
     pub fn read(headers: &HeaderMap, user: impl FnOnce() -> Option<String>) -> Result<Self, Error> {
-        let own = header_text(headers, "x-tokligence-session")?;
+        let explicit_name = header_text(headers, "x-tokligence-session")?;
         let parent = header_text(headers, "x-tokligence-session-parent")?;
-        let of_agent = || AGENT_SESSION_HEADERS.iter().find_map(|name| header_text(headers, name).ok().flatten());
+        let agent_session = || AGENT_SESSION_HEADERS.iter().find_map(|name| header_text(headers, name).ok().flatten());
         // Such a name cannot be used in a URL path, so the session could never be stopped.
         let is_dots = |name: &Arc<str>| name.chars().all(|c| c == '.');
-        if own.iter().chain(&parent).any(is_dots) {
+        if explicit_name.iter().chain(&parent).any(is_dots) {
             return Err(Error::invalid("X-Tokligence-Session", "A session name cannot consist only of dots."));
         }
-        let name = own.or_else(|| of_agent().or_else(|| session_from_user_id(&user()?)));
+        let name = explicit_name.or_else(|| agent_session().or_else(|| session_from_user_id(&user()?)));
         if parent.is_some() && (name.is_none() || name == parent) {
             return Err(Error::invalid(
                 "X-Tokligence-Session-Parent",
@@ -122,8 +122,8 @@ fn header_text(headers: &HeaderMap, name: &'static str) -> Result<Option<Arc<str
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = std::str::from_utf8(value.as_bytes()).map(str::trim).ok();
     let text = text.filter(|text| text.len() <= NAME_MAX && !text.chars().any(char::is_control));
-    let wrong = || Error::invalid(name, format!("The {name} header must be UTF-8 text of at most {NAME_MAX} bytes."));
-    Ok(Some(text.ok_or_else(wrong)?).filter(|text| !text.is_empty()).map(Arc::from))
+    let invalid = || Error::invalid(name, format!("The {name} header must be UTF-8 text of at most {NAME_MAX} bytes."));
+    Ok(Some(text.ok_or_else(invalid)?).filter(|text| !text.is_empty()).map(Arc::from))
 }
 
 /// Extracts the session ID from Claude Code's `metadata.user_id`. The value is JSON with a `session_id`, or

@@ -73,8 +73,9 @@ pub(crate) struct Span {
 impl Span {
     /// Returns the size of the prompt and response content in this span, in bytes.
     fn content_bytes(&self) -> usize {
-        let of = |(_, said): &Attribute| if let AttributeValue::Content(content) = said { content.len() } else { 0 };
-        self.attributes.iter().map(of).sum()
+        let content_len =
+            |(_, value): &Attribute| if let AttributeValue::Content(content) = value { content.len() } else { 0 };
+        self.attributes.iter().map(content_len).sum()
     }
 }
 
@@ -119,18 +120,18 @@ impl Traces {
     }
 
     /// Starts a request's trace, or continues the client's trace. Returns `None` if the request is not sampled.
-    pub fn start_trace(&self, headers: &HeaderMap, request: [u8; 16], began_us: u64) -> Option<Arc<RequestTrace>> {
+    pub fn start_trace(&self, headers: &HeaderMap, request: [u8; 16], started_us: u64) -> Option<Arc<RequestTrace>> {
         let exporter = self.0.as_ref()?;
-        let of_client = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
+        let client_context = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
         let id = exporter.next_span_id();
-        let (trace, parent, is_sampled) = match of_client {
+        let (trace, parent, is_sampled) = match client_context {
             Some((trace, parent, is_sampled)) => (trace, Some(parent), is_sampled),
             // A request that starts a new trace uses its request ID as the trace ID.
             None => (request, None, id % 100 < exporter.sample_percent),
         };
         is_sampled.then(|| {
             let exporter = exporter.clone();
-            Arc::new(RequestTrace { exporter, trace, id, parent, began_us, known: Mutex::default() })
+            Arc::new(RequestTrace { exporter, trace, id, parent, began_us: started_us, known: Mutex::default() })
         })
     }
 
@@ -212,25 +213,35 @@ impl RequestTrace {
         response.map(|body| Body::new(CapturingBody::new(body, self.clone(), wire)))
     }
 
-    fn capture_content(&self, wire: Wire, text: Bytes, is_answer: bool) {
-        let held = self.exporter.content.as_ref().and_then(|room| room.reserve(wire, text, is_answer));
-        self.known.lock().content.extend(held.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
+    fn capture_content(&self, wire: Wire, text: Bytes, is_response: bool) {
+        let reserved = self.exporter.content.as_ref().and_then(|budget| budget.reserve(wire, text, is_response));
+        self.known.lock().content.extend(reserved.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
     }
 
-    /// Exports a child span that runs from `began_us` until now.
-    pub fn record_span(&self, name: &'static str, began_us: u64) {
+    /// Exports a child span that runs from `started_us` until now.
+    pub fn record_span(&self, name: &'static str, started_us: u64) {
         self.exporter.send(Span {
             id: self.exporter.next_span_id(),
             parent: Some(self.id),
-            ..self.span((name, None), SpanKind::Internal, began_us)
+            ..self.span((name, None), SpanKind::Internal, started_us)
         });
     }
 
-    fn span(&self, name: SpanName, kind: SpanKind, began_us: u64) -> Span {
+    fn span(&self, name: SpanName, kind: SpanKind, started_us: u64) -> Span {
         let trace = self.trace;
         let id = self.id;
         let parent = self.parent;
-        Span { trace, id, parent, name, kind, began_us, ended_us: boot_us(), attributes: Vec::new(), is_error: false }
+        Span {
+            trace,
+            id,
+            parent,
+            name,
+            kind,
+            began_us: started_us,
+            ended_us: boot_us(),
+            attributes: Vec::new(),
+            is_error: false,
+        }
     }
 }
 

@@ -130,12 +130,12 @@ impl Client {
         };
         let (sent, second) = credentials.primary_and_fallback();
         let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));
-        let answer = self.execute(exchange(sent.as_ref(), headers, body, checkout), gate, deadline).await?;
-        let Some(spare) = spare.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(secret_masking::mask_credential(answer, sent.as_ref(), base));
+        let response = self.execute(exchange(sent.as_ref(), headers, body, checkout), gate, deadline).await?;
+        let Some(spare) = spare.filter(|_| response.status() == StatusCode::UNAUTHORIZED) else {
+            return Ok(secret_masking::mask_credential(response, sent.as_ref(), base));
         };
         // This frees the connection for the second request.
-        drop(answer);
+        drop(response);
         let again = async move {
             let (sent, headers, body, gate) = *spare;
             let again = self.execute(exchange(Some(&sent), headers, body, None), gate.clone(), deadline).await;
@@ -148,12 +148,12 @@ impl Client {
 
 /// Records the rate limits and credit status that a response reports. Credit errors from marketplace suppliers are
 /// ignored, because the gateway has no account with them.
-fn record_rate_limits(target: &Target, answer: &mut UpstreamResponse) {
+fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
     let now = Instant::now();
     if target.supplier.is_some() {
-        answer.extensions_mut().remove::<OutOfCreditMarker>();
+        response.extensions_mut().remove::<OutOfCreditMarker>();
     }
-    if answer.extensions().get::<OutOfCreditMarker>().is_some() {
+    if response.extensions().get::<OutOfCreditMarker>().is_some() {
         if target.pace.mark_out_of_credit(now) {
             tracing::error!(
                 provider = %target.name,
@@ -162,7 +162,7 @@ fn record_rate_limits(target: &Target, answer: &mut UpstreamResponse) {
         }
         return;
     }
-    target.pace.record_response(answer.status().as_u16(), answer.headers(), now, base::clock::wall_us());
+    target.pace.record_response(response.status().as_u16(), response.headers(), now, base::clock::wall_us());
 }
 
 /// Reports the rate limits in a response's headers to the ledger, if the provider has ever reported limits.
@@ -172,12 +172,12 @@ pub async fn record_provider_limits(
     target: &Target,
     outcome: &Result<UpstreamResponse, Error>,
 ) {
-    let speaks_of_limits = |answer: &&UpstreamResponse| answer.extensions().get::<OutOfCreditMarker>().is_none();
-    let answer = outcome.as_ref().ok().filter(|_| target.pace.has_reported_limits()).filter(speaks_of_limits);
-    let Some(answer) = answer else { return };
-    let said = pacing::provider_report(answer.status().as_u16(), answer.headers(), base::clock::wall_us());
-    if said != ProviderReport::default() {
-        Box::pin(admission.report_provider(&target.provider_pool, pool.request_max, said)).await;
+    let reports_limits = |response: &&UpstreamResponse| response.extensions().get::<OutOfCreditMarker>().is_none();
+    let response = outcome.as_ref().ok().filter(|_| target.pace.has_reported_limits()).filter(reports_limits);
+    let Some(response) = response else { return };
+    let report = pacing::provider_report(response.status().as_u16(), response.headers(), base::clock::wall_us());
+    if report != ProviderReport::default() {
+        Box::pin(admission.report_provider(&target.provider_pool, pool.request_max, report)).await;
     }
 }
 

@@ -117,8 +117,8 @@ impl Webhook {
 
 async fn send_checked(request: reqwest::RequestBuilder) -> Result<(), DeliveryError> {
     match request.send().await {
-        Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) => Err(DeliveryError::Status(answer.status().as_u16())),
+        Ok(response) if response.status().is_success() => Ok(()),
+        Ok(response) => Err(DeliveryError::Status(response.status().as_u16())),
         Err(error) => Err(DeliveryError::Request(error.without_url().to_string())),
     }
 }

@@ -10,25 +10,26 @@ use serde_json::json;
 /// The nemesis that moves a node's peer listener to another port.
 pub(in crate::nemesis) const MOVE: Nemesis = Nemesis {
     name: "move",
-    about: "a node ends, starts with its data at another address for peers, and the group is told",
-    cannot: |ground: &RunProperties| match (ground.nodes, fabric::is_inside()) {
-        (1, _) => Some("nobody looks for a node that is alone".to_owned()),
+    about: "a node restarts with its data at a new peer address, which is then registered with the cluster",
+    cannot: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
+        (1, _) => Some("a single node has no peers".to_owned()),
         (_, true) => None,
-        (_, false) => Some("proxies know one address of each node".to_owned()),
+        (_, false) => Some("proxies support only one address per node".to_owned()),
     },
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
+            let victim = injection.claim_victim(rng)?;
             shut_down(&victim).await?;
             victim.change_address()?;
             victim.spawn().await?;
             let id = victim.member();
             let addr = victim.peer().to_string();
-            send_with_retry(case, Method::POST, "/cluster/members", Some(&json!({"id": id, "addr": addr}))).await?;
+            send_with_retry(injection, Method::POST, "/cluster/members", Some(&json!({"id": id, "addr": addr})))
+                .await?;
             victim.wait_ready().await?;
-            wait_for_member(case, id, |member, _| member["addr"] == addr).await?;
-            case.record_effect(&[victim.id], format!("member {id} is at {addr}"));
+            wait_for_member(injection, id, |member, _| member["addr"] == addr).await?;
+            injection.record_effect(&[victim.id], format!("member {id} is at {addr}"));
             Ok(())
         })
     },

@@ -14,41 +14,45 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The nemesis that gives every node a new certificate.
 pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     name: "certificates",
-    about: "one node after the other gets a new certificate, ends, and starts again; its neighbour looks at it",
-    cannot: |ground: &RunProperties| match (ground.nodes, fabric::is_inside()) {
-        (1, _) => Some("a node that is alone shows none".to_owned()),
+    about: "each node in turn restarts with a new certificate, which a peer then verifies",
+    cannot: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
+        (1, _) => Some("a single node presents no certificate".to_owned()),
         (_, true) => None,
-        (_, false) => Some("nodes show none on loopback".to_owned()),
+        (_, false) => Some("nodes use no certificates on loopback".to_owned()),
     },
     needs: Requirement::Nothing,
-    strike: |case, _| {
+    strike: |injection, _| {
         Box::pin(async move {
-            let nodes = &case.scene.db.nodes;
+            let nodes = &injection.scene.db.nodes;
             for (place, node) in nodes.iter().enumerate() {
-                let victim = case.claim_node(node)?;
-                let certificate = case.scene.db.fabric.renew_certificate(victim.member())?;
+                let victim = injection.claim_node(node)?;
+                let certificate = injection.scene.db.fabric.renew_certificate(victim.member())?;
                 shut_down(&victim).await?;
                 victim.start().await?;
-                let shown = handshake_output(case, &nodes[(place + 1) % nodes.len()], &victim).await?;
-                ensure!(shown.contains(certificate.trim()), "node {} shows another certificate: {shown}", victim.id);
+                let shown = handshake_output(injection, &nodes[(place + 1) % nodes.len()], &victim).await?;
+                ensure!(
+                    shown.contains(certificate.trim()),
+                    "node {} presents an unexpected certificate: {shown}",
+                    victim.id
+                );
             }
-            case.record_effect(&case.scene.db.ids(), "every node shows a new certificate");
+            injection.record_effect(&injection.scene.db.ids(), "every node presents a new certificate");
             Ok(())
         })
     },
 };
 
 /// Returns the output of a TLS handshake between two nodes, including the certificate that `to` presents.
-async fn handshake_output(case: &Injection<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
-    let fabric = &case.scene.db.fabric;
-    let dir = fabric.certificates().context("nodes show no certificates here")?;
+async fn handshake_output(injection: &Injection<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
+    let fabric = &injection.scene.db.fabric;
+    let dir = fabric.certificates().context("peers do not use certificates in this run")?;
     let file = |name: String| dir.join(name).into_os_string();
-    let own = from.member();
+    let member_id = from.member();
     let mut args: Vec<OsString> = vec!["s_client".into(), "-connect".into(), to.peer().to_string().into()];
     for (option, value) in [
         ("-CAfile", file("ca.pem".to_owned())),
-        ("-cert", file(format!("node-{own}.pem"))),
-        ("-key", file(format!("node-{own}.key"))),
+        ("-cert", file(format!("node-{member_id}.pem"))),
+        ("-key", file(format!("node-{member_id}.key"))),
         ("-servername", format!("node-{}", to.member()).into()),
         // Use the same protocol as peers, so that the connection looks like a peer's.
         ("-alpn", "h2".into()),

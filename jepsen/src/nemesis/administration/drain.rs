@@ -12,19 +12,19 @@ use serde_json::{Value, json};
 /// The nemesis that drains a node, sometimes restarts it, and returns it to service.
 pub(in crate::nemesis) const DRAIN: Nemesis = Nemesis {
     name: "drain",
-    about: "a node is drained, restarted every other time, and takes part again",
+    about: "a node is drained, restarted half of the time, and returned to service",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            let worked = match drain(case, &victim).await {
-                Ok(()) => simulate_maintenance(case, chance, &victim).await,
+            let victim = injection.claim_victim(rng)?;
+            let worked = match drain(injection, &victim).await {
+                Ok(()) => simulate_maintenance(injection, rng, &victim).await,
                 failed => failed,
             };
             // End the drain regardless of the outcome.
-            send_with_retry(case, Method::DELETE, &path(&victim), None).await?;
-            worked.and(wait_for_readiness(case, &victim, true).await)
+            send_with_retry(injection, Method::DELETE, &path(&victim), None).await?;
+            worked.and(wait_for_readiness(injection, &victim, true).await)
         })
     },
 };
@@ -34,29 +34,29 @@ fn path(node: &Node) -> String {
 }
 
 /// Drains a node. Once the node reports that it is not ready, clients use other nodes until the node is released.
-pub(super) async fn drain(case: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
-    send_with_retry(case, Method::PUT, &path(node), Some(&json!({}))).await?;
-    wait_for_readiness(case, node, false).await?;
+pub(super) async fn drain(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
+    send_with_retry(injection, Method::PUT, &path(node), Some(&json!({}))).await?;
+    wait_for_readiness(injection, node, false).await?;
     node.divert_clients();
-    wait_until_drained(case, node).await
+    wait_until_drained(injection, node).await
 }
 
 /// Waits until a node has released all its capacity and is not the leader.
-async fn wait_until_drained(case: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
+async fn wait_until_drained(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
     let id = node.member();
     let is_drained = |member: &Value, status: &Value| status["leader_id"] != id && member["part"] == "drained";
-    wait_for_member(case, id, is_drained).await.context("it is to be drained")
+    wait_for_member(injection, id, is_drained).await.context("while waiting for the node to drain")
 }
 
-async fn simulate_maintenance(case: &Injection<'_>, chance: &mut Rng, node: &Node) -> anyhow::Result<()> {
-    case.record_effect(&[node.id], format!("member {} is drained", node.member()));
-    tokio::time::sleep(chance.millis(0, 2_000)).await;
-    if chance.one_in(2) {
+async fn simulate_maintenance(injection: &Injection<'_>, rng: &mut Rng, node: &Node) -> anyhow::Result<()> {
+    injection.record_effect(&[node.id], format!("member {} is drained", node.member()));
+    tokio::time::sleep(rng.millis(0, 2_000)).await;
+    if rng.one_in(2) {
         shut_down(node).await?;
         node.start().await?;
-        wait_until_drained(case, node).await.context("after its restart")?;
-        if case.scene.db.admin().is_ready(node).await {
-            case.record_violation(format!("node {} is drained, and ready after its restart", node.id));
+        wait_until_drained(injection, node).await.context("after its restart")?;
+        if injection.scene.db.admin().is_ready(node).await {
+            injection.record_violation(format!("node {} is drained but reports ready after its restart", node.id));
         }
     }
     Ok(())

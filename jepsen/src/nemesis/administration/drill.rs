@@ -24,21 +24,21 @@ const EXIT_CONFLICT: Option<i32> = Some(6);
 /// The nemesis that runs a restored single-node cluster alongside the live cluster.
 pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     name: "drill",
-    about: "a backup is restored beside the cluster, with a database of its own and no upstream, and serves a while",
+    about: "a backup is restored and run alongside the cluster, with a separate database and no upstream",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let own = case.scene.db.dir()?.join(format!("drill-{}.db", case.fault));
-            let mut drill = Drill::restore(case, Some(&own)).await?;
+            let own = injection.scene.db.dir()?.join(format!("drill-{}.db", injection.fault));
+            let mut drill = Drill::restore(injection, Some(&own)).await?;
             drill.wait_until_leader().await?;
-            case.record_effect(
+            injection.record_effect(
                 &[],
-                format!("cluster {} began at index {}", drill.made["cluster_id"], drill.made["index"]),
+                format!("cluster {} started at index {}", drill.made["cluster_id"], drill.made["index"]),
             );
-            tokio::time::sleep(chance.millis(3_000, 8_000)).await;
+            tokio::time::sleep(rng.millis(3_000, 8_000)).await;
             if let Some(status) = drill.process.try_wait()? {
-                case.record_violation(format!("the drill ended with {status}"));
+                injection.record_violation(format!("the restored node exited with {status}"));
             }
             drill.clear().await
         })
@@ -48,25 +48,30 @@ pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
 /// The nemesis that runs a drill against the live cluster's database.
 pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
     name: "stray-drill",
-    about: "the same with the database of the cluster, by a slip: it ends by itself",
-    cannot: |ground: &RunProperties| match postgres_skip_reason() {
-        None if ground.nodes > 1 && !fabric::is_inside() => Some("on loopback it reaches the nodes".to_owned()),
+    about: "a drill that mistakenly uses the cluster's database; the restored node must exit on its own",
+    cannot: |properties: &RunProperties| match postgres_skip_reason() {
+        None if properties.nodes > 1 && !fabric::is_inside() => {
+            Some("on loopback, the restored node could reach the cluster".to_owned())
+        }
         cannot => cannot,
     },
     needs: Requirement::Postgres,
-    strike: |case, _| {
+    strike: |injection, _| {
         Box::pin(async move {
-            let mut drill = Drill::restore(case, None).await?;
+            let mut drill = Drill::restore(injection, None).await?;
             match tokio::time::timeout(NODE_TIMEOUT, drill.process.wait()).await {
                 Ok(ended) => {
                     let status = ended?;
                     let log = std::fs::read_to_string(&drill.log)?;
-                    ensure!(log.contains("and uses the same database"), "it ended with {status}: {log}");
-                    case.record_effect(&[], format!("the drill ended with {status}"));
+                    ensure!(
+                        log.contains("and uses the same database"),
+                        "the restored node exited with {status}: {log}"
+                    );
+                    injection.record_effect(&[], format!("the restored node exited with {status}"));
                 }
-                Err(_) => {
-                    case.record_violation(format!("a drill in the cluster's database goes on after {NODE_TIMEOUT:?}"))
-                }
+                Err(_) => injection.record_violation(format!(
+                    "a drill on the cluster's database is still running after {NODE_TIMEOUT:?}"
+                )),
             }
             drill.clear().await
         })
@@ -87,42 +92,51 @@ struct Drill {
 impl Drill {
     /// Takes a backup, restores a node from it, and starts the node. The node uses the cluster's database if `database`
     /// is `None`.
-    async fn restore(case: &Injection<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
-        let db = &case.scene.db;
-        let (backup, taken) = take(case).await?;
-        let file = |ending: &str| Ok::<_, anyhow::Error>(db.dir()?.join(format!("drill-{}{ending}", case.fault)));
+    async fn restore(injection: &Injection<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
+        let db = &injection.scene.db;
+        let (backup, backup_output) = take(injection).await?;
+        let file = |ending: &str| Ok::<_, anyhow::Error>(db.dir()?.join(format!("drill-{}{ending}", injection.fault)));
         let config = file(".toml")?;
         let data = file("")?;
         let log = file(".log")?;
         let ip = db.upstream.address.ip();
-        std::fs::write(&config, configuration(case, database, &data)?)?;
-        let text = |path: &Path| path.to_str().map(str::to_owned).context("the run's folder has no plain name");
+        std::fs::write(&config, configuration(injection, database, &data)?)?;
+        let text = |path: &Path| path.to_str().map(str::to_owned).context("the run's folder name is not valid UTF-8");
         let from = text(&backup)?;
         let to = text(&config)?;
         let mut words = vec!["cluster", "restore", &from, "--config", &to];
         let first = db.nodes.first().context("there is no node")?;
         if db.nodes.len() > 1 {
-            let refused = db.command(Some(first.id), &words).await?;
-            if refused.code != EXIT_CONFLICT {
-                case.record_violation(format!(
-                    "a restore beside the nodes ended with {:?}: {}",
-                    refused.code, refused.error
+            let rejected = db.command(Some(first.id), &words).await?;
+            if rejected.code != EXIT_CONFLICT {
+                injection.record_violation(format!(
+                    "a restore alongside the running nodes exited with {:?}: {}",
+                    rejected.code, rejected.error
                 ));
             }
             if !fabric::is_inside() {
                 words.push("--beside");
             }
         }
-        let made = db.command(None, &words).await?.json()?;
+        let restore_output = db.command(None, &words).await?.json()?;
         for field in ["index", "term", "digest"] {
-            if made[field] != taken[field] {
-                case.record_violation(format!("the {field} of {taken} is another one after the restore: {made}"));
+            if restore_output[field] != backup_output[field] {
+                injection.record_violation(format!(
+                    "the {field} of {backup_output} differs after the restore: {restore_output}"
+                ));
             }
         }
         let program = db.binaries.gatewayd.clone();
         let args = vec!["serve".into(), "--config".into(), config.into()];
         let process = Launch { program, args, log: log.clone(), ..Launch::default() }.spawn()?;
-        Ok(Self { made, process, data, backup, log, url: format!("http://{ip}:{HTTP_PORT}/api/v1/admin/cluster") })
+        Ok(Self {
+            made: restore_output,
+            process,
+            data,
+            backup,
+            log,
+            url: format!("http://{ip}:{HTTP_PORT}/api/v1/admin/cluster"),
+        })
     }
 
     async fn wait_until_leader(&mut self) -> anyhow::Result<()> {
@@ -130,7 +144,7 @@ impl Drill {
         let looked = async {
             loop {
                 if let Some(status) = self.process.try_wait()? {
-                    anyhow::bail!("the drill ended with {status}: {}", std::fs::read_to_string(&self.log)?);
+                    anyhow::bail!("the restored node exited with {status}: {}", std::fs::read_to_string(&self.log)?);
                 }
                 let reply = http.get(&self.url).bearer_auth(ADMIN_KEY).send().await;
                 if let Ok(reply) = reply
@@ -142,7 +156,7 @@ impl Drill {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(NODE_TIMEOUT, looked).await.context("the drill never leads")?
+        tokio::time::timeout(NODE_TIMEOUT, looked).await.context("the restored node did not become the leader")?
     }
 
     /// Kills the restored node and removes its files, except for the log.
@@ -160,8 +174,8 @@ const PEER_PORT: u16 = 7081;
 const UNREACHABLE_URL: &str = "http://127.0.0.1:1/v1";
 
 /// Returns the first node's configuration, adapted for another machine.
-fn configuration(case: &Injection<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
-    let db = &case.scene.db;
+fn configuration(injection: &Injection<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
+    let db = &injection.scene.db;
     let node = db.nodes.first().context("there is no node")?;
     let ip = db.upstream.address.ip();
     let text = std::fs::read_to_string(node.file())?;

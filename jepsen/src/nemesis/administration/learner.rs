@@ -10,24 +10,24 @@ use crate::history::PROMOTE as PROMOTE_NAME;
 /// The nemesis that promotes a learner to a voter.
 pub(in crate::nemesis) const PROMOTE: Nemesis = Nemesis {
     name: PROMOTE_NAME,
-    about: "a member is drained and taken out, comes back as a new one without a vote, serves, and gets its vote",
+    about: "a member is drained and removed, rejoins as a learner, serves requests, and is promoted to a voter",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let victim = case.claim_victim(chance)?;
-            let drained = drain(case, &victim).await;
-            remove_member(case, &victim).await?;
+            let victim = injection.claim_victim(rng)?;
+            let drained = drain(injection, &victim).await;
+            remove_member(injection, &victim).await?;
             shut_down(&victim).await?;
             victim.lose_data()?;
-            add_learner(case, &victim).await?;
-            wait_for_readiness(case, &victim, true).await?;
+            add_learner(injection, &victim).await?;
+            wait_for_readiness(injection, &victim, true).await?;
             drained?;
-            tokio::time::sleep(chance.millis(0, 4_000)).await;
-            promote(case, &victim).await?;
+            tokio::time::sleep(rng.millis(0, 4_000)).await;
+            promote(injection, &victim).await?;
             let id = victim.member();
-            wait_for_member(case, id, |member, _| member["role"] == "voter").await?;
-            case.record_effect(&[victim.id], format!("member {id} has a vote"));
+            wait_for_member(injection, id, |member, _| member["role"] == "voter").await?;
+            injection.record_effect(&[victim.id], format!("member {id} is a voter"));
             Ok(())
         })
     },

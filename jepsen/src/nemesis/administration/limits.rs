@@ -30,45 +30,45 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The nemesis that changes limits under load.
 pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     name: "limits",
-    about: "a key's quota and a pool's rate are set, raised, lowered and lifted; as many requests pass as each allows",
+    about: "a key's quota and a pool's rate are set, raised, lowered and lifted; each limit must be enforced",
     cannot: never_skip,
     needs: Requirement::Pool,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let name = format!("limited-{}", case.fault);
+            let name = format!("limited-{}", injection.fault);
             let http = ChatClient::new()?;
             let limit = |requests| json!({"tokens_per_day": requests * REQUEST_TOKENS});
             let mut fields = limit(QUOTAS[0]);
             (fields["name"], fields["priority_ceiling"]) = (name.clone().into(), 0.into());
-            let secret = case.scene.db.admin().create_key(&fields).await?.key;
+            let secret = injection.scene.db.admin().create_key(&fields).await?.key;
             let key = (name.as_str(), secret.as_str());
             let path = format!("/quotas/key:{name}");
             let mut before = ServedCount::default();
             for quota in QUOTAS {
-                send_with_retry(case, Method::PUT, &path, Some(&limit(quota))).await?;
+                send_with_retry(injection, Method::PUT, &path, Some(&limit(quota))).await?;
                 tokio::time::sleep(PROPAGATION_DELAY).await;
-                let passed = send_until_rejected(case, chance, (&http, key), "429 insufficient_quota").await?;
+                let passed = send_until_rejected(injection, rng, (&http, key), "429 insufficient_quota").await?;
                 let left = |used: u64| quota.saturating_sub(used);
-                passed.check_range(case, "a quota", left(before.served + before.unsure), left(before.served));
+                passed.check_range(injection, "a quota", left(before.served + before.unsure), left(before.served));
                 before = ServedCount { served: before.served + passed.served, unsure: before.unsure + passed.unsure };
             }
-            send_with_retry(case, Method::PUT, &path, Some(&limit(NO_LIMIT))).await?;
+            send_with_retry(injection, Method::PUT, &path, Some(&limit(NO_LIMIT))).await?;
             let pool = format!("/pools/{POOL}");
             let rate = json!({"rpm": 1, "burst_requests": BURST_REQUESTS});
-            send_with_retry(case, Method::PUT, &pool, Some(&rate)).await?;
-            let under_rate = send_until_rejected(case, chance, (&http, key), "429 rate_limit_exceeded").await;
+            send_with_retry(injection, Method::PUT, &pool, Some(&rate)).await?;
+            let under_rate = send_until_rejected(injection, rng, (&http, key), "429 rate_limit_exceeded").await;
             // Lift the limit regardless of the outcome. A lifted limit keeps refilling at its last rate, so set a high
             // rate first to leave the bucket full for the next turn.
             for requests in [FAST_RPM, 0] {
                 let rate = json!({"rpm": requests, "burst_requests": BURST_REQUESTS.min(requests)});
-                send_with_retry(case, Method::PUT, &pool, Some(&rate)).await?;
+                send_with_retry(injection, Method::PUT, &pool, Some(&rate)).await?;
             }
             // Capacity that a node still has when its lease expires is lost, so fewer requests may pass.
-            under_rate?.check_range(case, "a pool", 1, BURST_REQUESTS + 1);
-            let node = chance.pick(&case.scene.db.nodes).context("there is no node")?;
-            let after = send_chat(case, &http, node, key).await;
-            ensure!(matches!(after, Outcome::Ok(_)), "without the limit a request ends with {after:?}");
-            case.record_effect(&[], format!("{} requests passed a quota that changed twice", before.served));
+            under_rate?.check_range(injection, "a pool", 1, BURST_REQUESTS + 1);
+            let node = rng.pick(&injection.scene.db.nodes).context("there is no node")?;
+            let after = send_chat(injection, &http, node, key).await;
+            ensure!(matches!(after, Outcome::Ok(_)), "after the limit was lifted, a request failed with {after:?}");
+            injection.record_effect(&[], format!("{} requests passed a quota that changed twice", before.served));
             Ok(())
         })
     },
@@ -84,11 +84,11 @@ struct ServedCount {
 
 impl ServedCount {
     /// Reports a violation if the number of served requests is outside the expected range.
-    fn check_range(&self, case: &Injection<'_>, what: &str, least: u64, most: u64) {
+    fn check_range(&self, injection: &Injection<'_>, limit_name: &str, min: u64, max: u64) {
         let Self { served, unsure } = *self;
-        if served > most || served + unsure < least {
-            case.record_violation(format!(
-                "{what} for {least} to {most} more let {served} through, and {unsure} may count"
+        if served > max || served + unsure < min {
+            injection.record_violation(format!(
+                "{limit_name} should have allowed {min} to {max} more requests, but served {served} ({unsure} uncertain)"
             ));
         }
     }
@@ -96,18 +96,18 @@ impl ServedCount {
 
 /// Sends requests to random nodes until one is rejected with the given error.
 async fn send_until_rejected(
-    case: &Injection<'_>,
-    chance: &mut Rng,
+    injection: &Injection<'_>,
+    rng: &mut Rng,
     (http, key): (&ChatClient, (&str, &str)),
-    refusal: &str,
+    rejection: &str,
 ) -> anyhow::Result<ServedCount> {
     let mut passed = ServedCount { served: 0, unsure: 0 };
     for _ in 0..REQUESTS_MAX {
-        let node = chance.pick(&case.scene.db.nodes).context("there is no node")?;
-        match send_chat(case, http, node, key).await {
+        let node = rng.pick(&injection.scene.db.nodes).context("there is no node")?;
+        match send_chat(injection, http, node, key).await {
             Outcome::Ok(_) => passed.served += 1,
-            Outcome::Fail(why) if why == refusal => return Ok(passed),
-            Outcome::Fail(why) if why == "not connected" => tokio::time::sleep(RETRY_DELAY).await,
+            Outcome::Fail(reason) if reason == rejection => return Ok(passed),
+            Outcome::Fail(reason) if reason == "not connected" => tokio::time::sleep(RETRY_DELAY).await,
             Outcome::Fail(_) | Outcome::Unknown(_) => {
                 passed.unsure += 1;
                 tokio::time::sleep(RETRY_DELAY).await;

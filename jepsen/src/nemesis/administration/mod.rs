@@ -74,7 +74,7 @@ pub(crate) fn pool() -> Pool {
 }
 
 /// Sends a chat request to a node with the nemesis's own key, and records it like a client operation.
-async fn send_chat(case: &Injection<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
+async fn send_chat(injection: &Injection<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
     let chat = Chat {
         model: POOL.to_owned(),
         key: name.to_owned(),
@@ -82,7 +82,7 @@ async fn send_chat(case: &Injection<'_>, http: &ChatClient, node: &Node, (name, 
         output_tokens: OUTPUT_TOKENS,
         ..Chat::default()
     };
-    let recorder = &case.scene.recorder;
+    let recorder = &injection.scene.recorder;
     let op = recorder.start_op(0, node.id, |_| Call::Chat(chat.clone()));
     let outcome = http.call(node, op, &chat, secret).await;
     recorder.finish_op(op, outcome.clone());
@@ -90,49 +90,57 @@ async fn send_chat(case: &Injection<'_>, http: &ChatClient, node: &Node, (name, 
 }
 
 /// Returns the cluster status from the first node that knows of a leader.
-async fn status(case: &Injection<'_>) -> anyhow::Result<Value> {
-    let admin = case.scene.db.admin();
-    for node in &case.scene.db.nodes {
+async fn status(injection: &Injection<'_>) -> anyhow::Result<Value> {
+    let admin = injection.scene.db.admin();
+    for node in &injection.scene.db.nodes {
         match admin.request(node, Method::GET, "/cluster", None).await {
             Ok((200, status)) if status["leader_id"].is_u64() => return Ok(status),
             _ => {}
         }
     }
-    anyhow::bail!("no node knows a leader")
+    anyhow::bail!("no node reports a leader")
 }
 
-/// Waits until the cluster status of a member satisfies `is_so`. Some nodes learn of a change later than others.
-async fn wait_for_member(case: &Injection<'_>, id: u64, is_so: impl Fn(&Value, &Value) -> bool) -> anyhow::Result<()> {
-    let looked = async {
+/// Waits until the cluster status of a member satisfies `condition`. Some nodes learn of a change later than others.
+async fn wait_for_member(
+    injection: &Injection<'_>,
+    id: u64,
+    condition: impl Fn(&Value, &Value) -> bool,
+) -> anyhow::Result<()> {
+    let poll = async {
         loop {
-            if let Ok(status) = status(case).await
+            if let Ok(status) = status(injection).await
                 && let Some(member) = status["nodes"].as_array().and_then(|all| all.iter().find(|one| one["id"] == id))
-                && is_so(member, &status)
+                && condition(member, &status)
             {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(SHUTDOWN_TIMEOUT, looked).await.with_context(|| format!("member {id} is never so"))
+    tokio::time::timeout(SHUTDOWN_TIMEOUT, poll)
+        .await
+        .with_context(|| format!("member {id} did not reach the expected state"))
 }
 
 /// Waits until a node's readiness equals `wanted`.
-async fn wait_for_readiness(case: &Injection<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
-    let admin = case.scene.db.admin();
-    let looked = async {
+async fn wait_for_readiness(injection: &Injection<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
+    let admin = injection.scene.db.admin();
+    let poll = async {
         while admin.is_ready(node).await != wanted {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let word = if wanted { "ready" } else { "out of the balancer" };
-    tokio::time::timeout(SHUTDOWN_TIMEOUT, looked).await.with_context(|| format!("node {} is never {word}", node.id))
+    let word = if wanted { "ready" } else { "unready" };
+    tokio::time::timeout(SHUTDOWN_TIMEOUT, poll)
+        .await
+        .with_context(|| format!("node {} did not become {word}", node.id))
 }
 
 /// Shuts a node down gracefully.
 async fn shut_down(node: &Node) -> anyhow::Result<()> {
     node.signal(Signal::TERM).await?;
-    let status = node.wait_exit(SHUTDOWN_TIMEOUT).await.context("it did not drain")?;
-    ensure!(status.success(), "node {} ended with {status}", node.id);
+    let status = node.wait_exit(SHUTDOWN_TIMEOUT).await.context("the node did not shut down")?;
+    ensure!(status.success(), "node {} exited with {status}", node.id);
     Ok(())
 }

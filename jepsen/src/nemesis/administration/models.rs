@@ -17,12 +17,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The nemesis that changes models under load.
 pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     name: "models",
-    about: "a model is added, given another upstream and removed; every node goes by each change within a second",
+    about: "a model is added, given another upstream and removed; every node must apply each change within 1 s",
     cannot: never_skip,
     needs: Requirement::Nothing,
-    strike: |case, _| {
+    strike: |injection, _| {
         Box::pin(async move {
-            let name = format!("added-{}", case.fault);
+            let name = format!("added-{}", injection.fault);
             let path = format!("/models/{name}");
             let upstream =
                 |model: &str| json!({ "untested": true, "set": { "dialect": "loopback", "upstream_model": model } });
@@ -30,23 +30,23 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
                 [(Some(upstream("one")), Some("one")), (Some(upstream("two")), Some("two")), (None, None)]
             {
                 let method = if body.is_some() { Method::PUT } else { Method::DELETE };
-                change(case, &method, &path, body.as_ref()).await?;
+                change(injection, &method, &path, body.as_ref()).await?;
                 let changed_us = clock::boot_us();
-                for node in &case.scene.db.nodes {
-                    wait_for_route(case, node, &name, serves, changed_us).await;
+                for node in &injection.scene.db.nodes {
+                    wait_for_route(injection, node, &name, serves, changed_us).await;
                 }
             }
-            case.record_effect(&[], format!("{name} came, changed and went"));
+            injection.record_effect(&[], format!("{name} was added, changed and removed"));
             Ok(())
         })
     },
 };
 
 /// Applies a change through the first node that accepts it. A change that was already applied counts as a success.
-async fn change(case: &Injection<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
+async fn change(injection: &Injection<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        for node in &case.scene.db.nodes {
-            match case.scene.db.admin().request(node, method.clone(), path, body).await {
+        for node in &injection.scene.db.nodes {
+            match injection.scene.db.admin().request(node, method.clone(), path, body).await {
                 Ok((200, _)) => return Ok(()),
                 Ok((404, _)) if body.is_none() => return Ok(()),
                 _ => {}
@@ -54,18 +54,18 @@ async fn change(case: &Injection<'_>, method: &Method, path: &str, body: Option<
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
-    anyhow::bail!("no node takes {method} {path}")
+    anyhow::bail!("no node accepted {method} {path}")
 }
 
 /// Waits until a node would route requests to the expected upstream model, and reports a violation if that takes too
 /// long.
 ///
 /// An unresponsive node is skipped, because it serves no requests.
-async fn wait_for_route(case: &Injection<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {
+async fn wait_for_route(injection: &Injection<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {
     let path = format!("/routes/{name}");
     for _ in 0..ATTEMPTS_MAX {
         let asked_us = clock::boot_us();
-        let Ok((200, route)) = case.scene.db.admin().request(node, Method::GET, &path, None).await else { return };
+        let Ok((200, route)) = injection.scene.db.admin().request(node, Method::GET, &path, None).await else { return };
         let serves = route["targets"][0]["upstream_model"].as_str();
         if serves == wanted {
             return;
@@ -75,8 +75,8 @@ async fn wait_for_route(case: &Injection<'_>, node: &Node, name: &str, wanted: O
             let shown = |model: Option<&str>| model.map_or(Value::Null, Value::from);
             let serves = shown(serves);
             let wanted = shown(wanted);
-            case.record_violation(format!(
-                "node {} serves {name} by {serves}, not {wanted}, {late:?} after the change",
+            injection.record_violation(format!(
+                "node {} routes {name} to {serves} instead of {wanted}, {late:?} after the change",
                 node.id
             ));
             return;

@@ -30,39 +30,40 @@ const POLLS_MAX: u32 = 500;
 /// The nemesis that recovers the cluster from one node's data.
 pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     name: RECOVER_NAME,
-    about: "a majority is killed for good, a survivor recovered; the old nodes come back and end, then come in as new ones",
+    about: "a majority is lost and one survivor is recovered; the old nodes return, exit, and rejoin with new IDs",
     cannot: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |case, chance| {
+    strike: |injection, rng| {
         Box::pin(async move {
-            let nodes = &case.scene.db.nodes;
-            let mut lost = nodes.iter().map(|node| case.claim_node(node)).collect::<anyhow::Result<Vec<_>>>()?;
-            chance.shuffle(&mut lost);
+            let nodes = &injection.scene.db.nodes;
+            let mut lost = nodes.iter().map(|node| injection.claim_node(node)).collect::<anyhow::Result<Vec<_>>>()?;
+            rng.shuffle(&mut lost);
             let mut survivors = lost.split_off(nodes.len() / 2 + 1);
-            let looks = sample_commit_index(case, &survivors).await?;
+            let looks = sample_commit_index(injection, &survivors).await?;
             for node in &lost {
                 node.kill().await?;
             }
-            tokio::time::sleep(chance.millis(0, 5_000)).await;
+            tokio::time::sleep(rng.millis(0, 5_000)).await;
             for node in &survivors {
                 shut_down(node).await?;
             }
-            let survivor = survivors.swap_remove(freshest_survivor(case, &survivors).await?);
+            let survivor = survivors.swap_remove(freshest_survivor(injection, &survivors).await?);
             lost.extend(survivors);
-            let made = recover(case, &survivor, &["--apply", "--yes"]).await?;
+            let made = recover(injection, &survivor, &["--apply", "--yes"]).await?;
             let index = made["index"].as_u64().with_context(|| format!("no index in {made}"))?;
             let sure = looks.iter().rev().find(|(_, committed)| *committed <= index);
-            let (sure_us, _) = sure.context("the survivor lacks what it had")?;
+            let (sure_us, _) = sure.context("the survivor has lost log entries")?;
             let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
-            case.scene.recorder.record(EventKind::Recovered { sure_us: *sure_us, lost: ids.clone() });
+            injection.scene.recorder.record(EventKind::Recovered { sure_us: *sure_us, lost: ids.clone() });
             survivor.start().await?;
-            case.record_effect(&ids, format!("node {} went on alone as cluster {}", survivor.id, made["cluster_id"]));
-            restart_lost_nodes(case, chance, &lost, &survivor).await?;
+            injection
+                .record_effect(&ids, format!("node {} was recovered as cluster {}", survivor.id, made["cluster_id"]));
+            restart_lost_nodes(injection, rng, &lost, &survivor).await?;
             for node in &lost {
-                fence(case, node.member()).await?;
+                fence(injection, node.member()).await?;
                 node.lose_data()?;
-                case.scene.recorder.record(EventKind::Rejoined { node: node.id });
-                add_voter(case, node).await?;
+                injection.scene.recorder.record(EventKind::Rejoined { node: node.id });
+                add_voter(injection, node).await?;
             }
             Ok(())
         })
@@ -71,74 +72,74 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
 
 /// Polls the commit index until every survivor has applied the first sampled index. Returns each sample with the time
 /// just before it was taken.
-async fn sample_commit_index(case: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
-    let db = &case.scene.db;
+async fn sample_commit_index(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
+    let db = &injection.scene.db;
     let admin = db.admin();
     let index = async |node: &Node, field: &str| -> anyhow::Result<u64> {
         let (_, status) = admin.request(node, Method::GET, "/cluster", None).await?;
         status[field].as_u64().with_context(|| format!("no {field} in {status}"))
     };
-    let mut looks: Vec<(u64, u64)> = Vec::new();
+    let mut samples: Vec<(u64, u64)> = Vec::new();
     for _ in 0..POLLS_MAX {
         let at_us = clock::boot_us();
         let leader = db.leader().await.context("no leader is known")?;
-        looks.push((at_us, index(db.node(leader)?, "committed_index").await?));
+        samples.push((at_us, index(db.node(leader)?, "committed_index").await?));
         let mut have = u64::MAX;
         for node in survivors {
             have = have.min(index(node, "applied_index").await?);
         }
-        if looks[0].1 <= have {
-            return Ok(looks);
+        if samples[0].1 <= have {
+            return Ok(samples);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    anyhow::bail!("the survivors do not catch up")
+    anyhow::bail!("the survivors did not catch up")
 }
 
 /// Returns the position of the survivor with the most recent log.
-async fn freshest_survivor(case: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
+async fn freshest_survivor(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
     let mut ends = Vec::new();
     for (place, node) in survivors.iter().enumerate() {
-        let plan = recover(case, node, &[]).await?;
-        ensure!(plan["voters_answering"] == 0, "a lost node answers: {plan}");
+        let plan = recover(injection, node, &[]).await?;
+        ensure!(plan["voters_answering"] == 0, "a lost node still responds: {plan}");
         ends.push((plan["term"].as_u64(), plan["index"].as_u64(), place));
     }
-    ends.into_iter().max().map(|(.., place)| place).context("nobody survived")
+    ends.into_iter().max().map(|(.., place)| place).context("no node survived")
 }
 
-async fn recover(case: &Injection<'_>, node: &Node, more: &[&str]) -> anyhow::Result<Value> {
+async fn recover(injection: &Injection<'_>, node: &Node, more: &[&str]) -> anyhow::Result<Value> {
     let file = node.file();
-    let file = file.to_str().context("the run's folder has no plain name")?;
+    let file = file.to_str().context("the run's folder name is not valid UTF-8")?;
     let words = [&["cluster", "recover", "--config", file], more].concat();
-    case.scene.db.command(Some(node.id), &words).await?.json()
+    injection.scene.db.command(Some(node.id), &words).await?.json()
 }
 
 /// Starts the lost nodes on their old disks and waits until they have exited. Half of the time, they are cut off from
 /// the survivor and can reach only the database.
 async fn restart_lost_nodes(
-    case: &Injection<'_>,
-    chance: &mut Rng,
+    injection: &Injection<'_>,
+    rng: &mut Rng,
     lost: &[Victim],
     survivor: &Node,
 ) -> anyhow::Result<()> {
-    let fabric = &case.scene.db.fabric;
-    if chance.one_in(2) {
+    let fabric = &injection.scene.db.fabric;
+    if rng.one_in(2) {
         let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
         fabric.cut(&ids, &[survivor.id])?;
         fabric.cut(&[survivor.id], &ids)?;
     }
     let mut returning = JoinSet::new();
     for node in lost {
-        returning.spawn(restart_lost_node(case.scene.db.node(node.id)?.clone()));
+        returning.spawn(restart_lost_node(injection.scene.db.node(node.id)?.clone()));
     }
     while let Some(returned) = returning.join_next().await {
         let RestartOutcome { node, times, said } = returned??;
         let (Some((reached_us, ended_us)), true) = (times, said) else {
-            let what = if times.is_some() { "ended, and did not say why" } else { "does not end" };
-            case.record_violation(format!("node {node} of the old cluster {what}"));
+            let problem = if times.is_some() { "exited without logging the reason" } else { "did not exit" };
+            injection.record_violation(format!("node {node} of the old cluster {problem}"));
             continue;
         };
-        case.scene.recorder.record(EventKind::Returned { node, reached_us, ended_us });
+        injection.scene.recorder.record(EventKind::Returned { node, reached_us, ended_us });
     }
     fabric.heal().await
 }

@@ -23,38 +23,38 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The nemesis that rotates a key under load.
 pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     name: "rotation",
-    about: "a key gets a new secret with an overlap, then one without; every node is asked with each secret",
+    about: "a key is rotated with an overlap and then without one; each secret is tested on every node",
     cannot: never_skip,
     needs: Requirement::Pool,
-    strike: |case, _| {
+    strike: |injection, _| {
         Box::pin(async move {
-            let name = format!("rotated-{}", case.fault);
+            let name = format!("rotated-{}", injection.fault);
             let http = ChatClient::new()?;
-            let first = case.scene.db.admin().create_key(&json!({"name": name, "priority_ceiling": 0})).await?;
-            let second = rotate(case, &first.id, OVERLAP_S).await?;
-            for node in &case.scene.db.nodes {
+            let first = injection.scene.db.admin().create_key(&json!({"name": name, "priority_ceiling": 0})).await?;
+            let second = rotate(injection, &first.id, OVERLAP_S).await?;
+            for node in &injection.scene.db.nodes {
                 for (which, secret) in [("old", &first.key), ("new", &second)] {
-                    if !accepts_secret(case, &http, node, (&name, secret)).await? {
-                        case.record_violation(format!(
-                            "node {} refuses the {which} secret within the overlap",
+                    if !accepts_secret(injection, &http, node, (&name, secret)).await? {
+                        injection.record_violation(format!(
+                            "node {} rejects the {which} secret within the overlap",
                             node.id
                         ));
                     }
                 }
             }
-            let third = rotate(case, &first.id, 0).await?;
+            let third = rotate(injection, &first.id, 0).await?;
             let rotated_us = clock::boot_us();
-            for node in &case.scene.db.nodes {
-                if !accepts_secret(case, &http, node, (&name, &third)).await? {
-                    case.record_violation(format!("node {} refuses the newest secret", node.id));
+            for node in &injection.scene.db.nodes {
+                if !accepts_secret(injection, &http, node, (&name, &third)).await? {
+                    injection.record_violation(format!("node {} rejects the newest secret", node.id));
                 }
                 for (which, secret) in [("first", &first.key), ("second", &second)] {
                     let mut began_us = clock::boot_us();
-                    while accepts_secret(case, &http, node, (&name, secret)).await? {
+                    while accepts_secret(injection, &http, node, (&name, secret)).await? {
                         let late = Duration::from_micros(began_us.saturating_sub(rotated_us));
                         if late > PROPAGATION_DELAY {
-                            case.record_violation(format!(
-                                "node {} serves the {which} secret {late:?} after its end",
+                            injection.record_violation(format!(
+                                "node {} serves the {which} secret {late:?} after it expired",
                                 node.id
                             ));
                             break;
@@ -64,15 +64,15 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
                     }
                 }
             }
-            case.record_effect(&[], format!("{name} has its third secret"));
+            injection.record_effect(&[], format!("{name} was rotated twice"));
             Ok(())
         })
     },
 };
 
 /// Rotates a key through the first node that accepts the request, and returns the new secret.
-async fn rotate(case: &Injection<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
-    let db = &case.scene.db;
+async fn rotate(injection: &Injection<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
+    let db = &injection.scene.db;
     let path = format!("/keys/{id}/rotate");
     let body = json!({"overlap_s": overlap_s});
     for node in &db.nodes {
@@ -81,22 +81,22 @@ async fn rotate(case: &Injection<'_>, id: &str, overlap_s: u64) -> anyhow::Resul
             return Ok(reply["key"].as_str().with_context(|| format!("no key in {reply}"))?.to_owned());
         }
     }
-    anyhow::bail!("no node rotates the key")
+    anyhow::bail!("no node accepted the key rotation")
 }
 
 /// Returns whether a node accepts a secret. Retries if the node fails for another reason.
 async fn accepts_secret(
-    case: &Injection<'_>,
+    injection: &Injection<'_>,
     http: &ChatClient,
     node: &Node,
     key: (&str, &str),
 ) -> anyhow::Result<bool> {
     for _ in 0..ATTEMPTS_MAX {
-        match send_chat(case, http, node, key).await {
+        match send_chat(injection, http, node, key).await {
             Outcome::Ok(_) => return Ok(true),
-            Outcome::Fail(why) if why == INVALID_KEY => return Ok(false),
+            Outcome::Fail(reason) if reason == INVALID_KEY => return Ok(false),
             Outcome::Fail(_) | Outcome::Unknown(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
-    anyhow::bail!("node {} says neither yes nor no to a key", node.id)
+    anyhow::bail!("node {} neither accepted nor rejected the key", node.id)
 }

@@ -31,27 +31,27 @@ const NOISY_MODULE: &str = "store::identity::breaker";
 pub(super) struct LogRateLimiter(Mutex<HashMap<Identifier, (u64, u32)>>);
 
 impl LogRateLimiter {
-    fn allow(&self, place: Identifier, most: u32, now_us: u64) -> bool {
-        let mut places = self.0.lock();
-        let (window, lines) = places.entry(place).or_default();
+    fn allow(&self, call_site: Identifier, max_lines: u32, now_us: u64) -> bool {
+        let mut call_sites = self.0.lock();
+        let (window, lines) = call_sites.entry(call_site).or_default();
         if *window != now_us / WINDOW_US {
             (*window, *lines) = (now_us / WINDOW_US, 0);
         }
         *lines = lines.saturating_add(1);
-        *lines <= most
+        *lines <= max_lines
     }
 }
 
 impl<S: Subscriber> Layer<S> for LogRateLimiter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let about = event.metadata();
-        let name = about.target().split("::").next().unwrap_or_default();
-        let most = match about.level() {
-            _ if NOISY_TARGETS.contains(&name) || about.target() == NOISY_MODULE => LINES_MAX,
+        let metadata = event.metadata();
+        let name = metadata.target().split("::").next().unwrap_or_default();
+        let max_lines = match metadata.level() {
+            _ if NOISY_TARGETS.contains(&name) || metadata.target() == NOISY_MODULE => LINES_MAX,
             level if *level <= Level::WARN => WARNINGS_MAX,
             _ => return true,
         };
-        self.allow(about.callsite(), most, boot_us())
+        self.allow(metadata.callsite(), max_lines, boot_us())
     }
 }
 

@@ -85,16 +85,16 @@ pub(crate) struct MockCompletion {
 }
 
 impl MockCompletion {
-    pub(crate) fn new(seq: u64, request: &Request, ask: &ChatParams<'_>, reply: &Reply) -> Self {
-        let cap = ask.cap();
-        let wished = requested_tokens(request, ask).or(reply.output_tokens).or(cap).unwrap_or(DEFAULT_OUTPUT);
+    pub(crate) fn new(seq: u64, request: &Request, params: &ChatParams<'_>, reply: &Reply) -> Self {
+        let cap = params.cap();
+        let wished = requested_tokens(request, params).or(reply.output_tokens).or(cap).unwrap_or(DEFAULT_OUTPUT);
         let output = wished.min(cap.unwrap_or(u64::MAX));
-        let choices = ask.n.unwrap_or(1).clamp(1, 128);
+        let choices = params.n.unwrap_or(1).clamp(1, 128);
         let prompt =
-            reply.prompt_tokens.unwrap_or_else(|| ask.messages.map_or(1, |m| (m.get().len() as u64 / 4).max(1)));
+            reply.prompt_tokens.unwrap_or_else(|| params.messages.map_or(1, |m| (m.get().len() as u64 / 4).max(1)));
         Self {
             seq,
-            model: serde_json::to_string(&ask.model).expect("a string is JSON"),
+            model: serde_json::to_string(&params.model).expect("a string is JSON"),
             choices,
             output,
             finish: if !reply.tools.is_empty() {
@@ -106,7 +106,7 @@ impl MockCompletion {
             },
             text: reply.text.clone(),
             usage: usage(&reply.usage, prompt, output * choices),
-            include_usage: ask.stream_options.as_ref().and_then(|o| o.include_usage).unwrap_or(false),
+            include_usage: params.stream_options.as_ref().and_then(|o| o.include_usage).unwrap_or(false),
             per_chunk: reply.tokens_per_chunk.max(1),
             form: ApiFormat::from_path(&request.path),
             tools: reply.tools.clone(),
@@ -269,7 +269,7 @@ impl MockCompletion {
 pub(crate) fn error_for_path(path: &str, status: u16, message: &str) -> Vec<u8> {
     match ApiFormat::from_path(path) {
         ApiFormat::Openai | ApiFormat::Responses => error_body(status, message),
-        form => formats::error(form, status, message).into_bytes(),
+        api_format => formats::error(api_format, status, message).into_bytes(),
     }
 }
 
@@ -297,11 +297,11 @@ pub(crate) fn models_body(models: &[String]) -> Vec<u8> {
 /// Returns the number of output tokens that the request tells the mock to generate.
 ///
 /// The number comes from a header, or from a metadata field for gateways that drop the header.
-fn requested_tokens(request: &Request, ask: &ChatParams<'_>) -> Option<u64> {
+fn requested_tokens(request: &Request, params: &ChatParams<'_>) -> Option<u64> {
     if let Some(tokens) = request.header("x-bench-output-tokens") {
         return tokens.parse().ok();
     }
-    let metadata: Metadata = serde_json::from_str(ask.metadata?.get()).ok()?;
+    let metadata: Metadata = serde_json::from_str(params.metadata?.get()).ok()?;
     metadata.bench_output_tokens?.parse().ok()
 }
 

@@ -94,34 +94,34 @@ fn parse_arguments(arguments: &str) -> Value {
 }
 
 /// Returns the body of a non-streaming response.
-pub(crate) fn body(form: ApiFormat, said: &ResponseContent<'_>) -> String {
-    match form {
-        ApiFormat::Responses => responses::body(said),
+pub(crate) fn body(api_format: ApiFormat, response: &ResponseContent<'_>) -> String {
+    match api_format {
+        ApiFormat::Responses => responses::body(response),
         ApiFormat::Anthropic => {
-            let mut content = vec![json!({"type": "text", "text": said.text})];
-            content.extend(said.calls().map(|(_, id, name, arguments)| {
+            let mut content = vec![json!({"type": "text", "text": response.text})];
+            content.extend(response.calls().map(|(_, id, name, arguments)| {
                 json!({"type": "tool_use", "id": id, "name": name, "input": parse_arguments(arguments)})
             }));
-            json!({"id": format!("msg_{}", said.id), "type": "message", "role": "assistant", "model": said.model(),
-                "content": content, "stop_reason": said.stop_reason(), "stop_sequence": null, "usage": said.anthropic_usage()})
+            json!({"id": format!("msg_{}", response.id), "type": "message", "role": "assistant", "model": response.model(),
+                "content": content, "stop_reason": response.stop_reason(), "stop_sequence": null, "usage": response.anthropic_usage()})
             .to_string()
         }
-        _ => gemini(said, &said.text, true).to_string(),
+        _ => gemini(response, &response.text, true).to_string(),
     }
 }
 
-fn gemini(said: &ResponseContent<'_>, text: &str, is_last: bool) -> Value {
+fn gemini(response: &ResponseContent<'_>, text: &str, is_last: bool) -> Value {
     let mut parts = vec![json!({"text": text})];
     if !is_last {
         return json!({"candidates": [{"content": {"role": "model", "parts": parts}, "index": 0}]});
     }
     parts.extend(
-        said.calls().map(
+        response.calls().map(
             |(_, id, name, arguments)| json!({"functionCall": {"id": id, "name": name, "args": parse_arguments(arguments)}}),
         ),
     );
-    json!({"candidates": [{"content": {"role": "model", "parts": parts}, "finishReason": said.finish_reason(), "index": 0}],
-        "usageMetadata": said.gemini_usage(), "modelVersion": said.model(), "responseId": format!("r{}", said.id)})
+    json!({"candidates": [{"content": {"role": "model", "parts": parts}, "finishReason": response.finish_reason(), "index": 0}],
+        "usageMetadata": response.gemini_usage(), "modelVersion": response.model(), "responseId": format!("r{}", response.id)})
 }
 
 fn event(value: Value) -> String {
@@ -129,19 +129,19 @@ fn event(value: Value) -> String {
 }
 
 /// Returns the events that open a stream.
-pub(crate) fn opening_events(form: ApiFormat, said: &ResponseContent<'_>) -> Vec<String> {
-    match form {
+pub(crate) fn opening_events(api_format: ApiFormat, response: &ResponseContent<'_>) -> Vec<String> {
+    match api_format {
         ApiFormat::Gemini => return Vec::new(),
-        ApiFormat::Responses => return responses::opening_events(said),
+        ApiFormat::Responses => return responses::opening_events(response),
         _ => {}
     }
-    let mut usage = said.anthropic_usage();
+    let mut usage = response.anthropic_usage();
     if usage.is_object() {
         usage["output_tokens"] = json!(1);
     }
     vec![
-        event(json!({"type": "message_start", "message": {"id": format!("msg_{}", said.id), "type": "message",
-            "role": "assistant", "model": said.model(), "content": [], "stop_reason": null, "stop_sequence": null,
+        event(json!({"type": "message_start", "message": {"id": format!("msg_{}", response.id), "type": "message",
+            "role": "assistant", "model": response.model(), "content": [], "stop_reason": null, "stop_sequence": null,
             "usage": usage}})),
         event(json!({"type": "content_block_start", "index": 0, "content_block": {"type": "text", "text": ""}})),
         event(json!({"type": "ping"})),
@@ -149,10 +149,10 @@ pub(crate) fn opening_events(form: ApiFormat, said: &ResponseContent<'_>) -> Vec
 }
 
 /// Returns the events for text chunk `index`. `text` must already be encoded as JSON.
-pub(crate) fn content(form: ApiFormat, said: &ResponseContent<'_>, index: u64, text: &str) -> Vec<String> {
+pub(crate) fn content(api_format: ApiFormat, response: &ResponseContent<'_>, index: u64, text: &str) -> Vec<String> {
     let text: Value = serde_json::from_str(text).expect("a text is JSON");
-    match form {
-        ApiFormat::Responses => vec![responses::content(said, index, &text)],
+    match api_format {
+        ApiFormat::Responses => vec![responses::content(response, index, &text)],
         ApiFormat::Anthropic => {
             let delta = json!({"type": "text_delta", "text": text});
             vec![event(json!({"type": "content_block_delta", "index": 0, "delta": delta}))]
@@ -164,14 +164,14 @@ pub(crate) fn content(form: ApiFormat, said: &ResponseContent<'_>, index: u64, t
 }
 
 /// Returns the events that close a stream after `pieces` text chunks.
-pub(crate) fn closing_events(form: ApiFormat, said: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
-    match form {
-        ApiFormat::Gemini => return vec![gemini(said, "", true).to_string()],
-        ApiFormat::Responses => return responses::closing_events(said, pieces),
+pub(crate) fn closing_events(api_format: ApiFormat, response: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
+    match api_format {
+        ApiFormat::Gemini => return vec![gemini(response, "", true).to_string()],
+        ApiFormat::Responses => return responses::closing_events(response, pieces),
         _ => {}
     }
     let mut events = vec![event(json!({"type": "content_block_stop", "index": 0}))];
-    for (index, id, name, arguments) in said.calls() {
+    for (index, id, name, arguments) in response.calls() {
         let block = json!({"type": "tool_use", "id": id, "name": name, "input": {}});
         events.push(event(json!({"type": "content_block_start", "index": index, "content_block": block})));
         // Split the arguments into two chunks, neither of which is valid JSON.
@@ -182,16 +182,16 @@ pub(crate) fn closing_events(form: ApiFormat, said: &ResponseContent<'_>, pieces
         }
         events.push(event(json!({"type": "content_block_stop", "index": index})));
     }
-    let usage = json!({"output_tokens": said.count("completion_tokens").unwrap_or(json!(0))});
-    let delta = json!({"stop_reason": said.stop_reason(), "stop_sequence": null});
+    let usage = json!({"output_tokens": response.count("completion_tokens").unwrap_or(json!(0))});
+    let delta = json!({"stop_reason": response.stop_reason(), "stop_sequence": null});
     events.push(event(json!({"type": "message_delta", "delta": delta, "usage": usage})));
     events.push(event(json!({"type": "message_stop"})));
     events
 }
 
 /// Returns an error body in the given API format.
-pub(crate) fn error(form: ApiFormat, status: u16, message: &str) -> String {
-    if form == ApiFormat::Anthropic {
+pub(crate) fn error(api_format: ApiFormat, status: u16, message: &str) -> String {
+    if api_format == ApiFormat::Anthropic {
         let kind = match status {
             429 => "rate_limit_error",
             400..=499 => "invalid_request_error",

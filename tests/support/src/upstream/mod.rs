@@ -2,8 +2,8 @@
 //! receives.
 //!
 //! It supports OpenAI chat completions and responses, Anthropic messages and Gemini's `generateContent`. It runs inside
-//! a test, or as the `scripted-upstream` process with control routes. Benchmarks also use it as their mock, with `lean`
-//! set to disable request recording.
+//! a test, or as the `scripted-upstream` process with control routes. Benchmarks also use it as their mock, with
+//! `counters_only` set to disable request recording.
 
 mod chat;
 mod control;
@@ -133,18 +133,18 @@ impl Upstream {
         self.shared.gates.open(gate);
     }
 
-    /// Waits until the counters satisfy `is_so`.
+    /// Waits until the counters satisfy `condition`.
     ///
     /// # Panics
     /// Panics if the condition is not met within 20 seconds. The message includes the current counters.
-    pub async fn wait_until(&self, what: &str, is_so: impl Fn(&Stats) -> bool) -> Stats {
+    pub async fn wait_until(&self, description: &str, condition: impl Fn(&Stats) -> bool) -> Stats {
         let waiting = async {
             loop {
                 let changed = self.shared.recorder.changed.notified();
                 tokio::pin!(changed);
                 changed.as_mut().enable();
                 let stats = self.stats();
-                if is_so(&stats) {
+                if condition(&stats) {
                     return stats;
                 }
                 changed.await;
@@ -152,7 +152,7 @@ impl Upstream {
         };
         match tokio::time::timeout(WAIT_TIMEOUT, waiting).await {
             Ok(stats) => stats,
-            Err(_) => panic!("the upstream never saw: {what}; it saw {:?}", self.stats()),
+            Err(_) => panic!("the upstream never saw: {description}; it saw {:?}", self.stats()),
         }
     }
 
@@ -312,15 +312,15 @@ async fn respond_to_chat(
             parsed = serde_json::from_slice(once);
         }
     }
-    if let (Ok(ask), Some(model)) = (&mut parsed, formats::model_from_path(&request.path)) {
-        ask.model = model.to_owned().into();
-        ask.stream = Some(request.path.contains(":stream"));
+    if let (Ok(params), Some(model)) = (&mut parsed, formats::model_from_path(&request.path)) {
+        params.model = model.to_owned().into();
+        params.stream = Some(request.path.contains(":stream"));
     }
     let mut call = Call { arrived_us: request.arrived_us, ..Call::default() };
-    if let Ok(ask) = &parsed {
-        call.model = ask.model.to_string();
-        call.stream = ask.stream.unwrap_or(false);
-        call.max_tokens = ask.cap();
+    if let Ok(params) = &parsed {
+        call.model = params.model.to_string();
+        call.stream = params.stream.unwrap_or(false);
+        call.max_tokens = params.cap();
     }
     if !shared.recorder.lean {
         call.path.clone_from(&request.path);
@@ -328,11 +328,11 @@ async fn respond_to_chat(
         call.body = request.body.to_vec();
     }
     let mut open = shared.recorder.record_arrival(call);
-    let playbook = shared.active_script();
+    let script = shared.active_script();
     match parsed {
-        Ok(ask) => {
-            let mut reply = Cow::Borrowed(playbook.choose(request, &ask.model));
-            if let Some(allowance) = &playbook.allowance {
+        Ok(params) => {
+            let mut reply = Cow::Borrowed(script.choose(request, &params.model));
+            if let Some(allowance) = &script.allowance {
                 let (fits, headers) = allowance.take();
                 let reply = reply.to_mut();
                 reply.headers.extend(headers);
@@ -340,7 +340,7 @@ async fn respond_to_chat(
                     reply.act = ReplyAction::Status { status: 429, body: None };
                 }
             }
-            playback::play(conn, request, &ask, &reply, &shared.gates, &mut open).await
+            playback::play(conn, request, &params, &reply, &shared.gates, &mut open).await
         }
         Err(error) => {
             open.said.status = 400;

@@ -20,7 +20,7 @@ pub(crate) enum ConnAction {
 pub(crate) async fn play(
     conn: &mut Conn,
     request: &Request,
-    ask: &ChatParams<'_>,
+    params: &ChatParams<'_>,
     reply: &Reply,
     gates: &Gates,
     open: &mut CallGuard,
@@ -52,15 +52,15 @@ pub(crate) async fn play(
         | ReplyAction::CutAfter { .. }
         | ReplyAction::ErrorAfter { .. } => {}
     }
-    let answer = MockCompletion::new(open.seq, request, ask, reply);
-    let stream = ask.stream.unwrap_or(false);
-    if answer.includes_usage(stream) && reply.act == ReplyAction::Answer {
-        (open.said.prompt_tokens, open.said.completion_tokens) = answer.reported_tokens();
+    let completion = MockCompletion::new(open.seq, request, params, reply);
+    let stream = params.stream.unwrap_or(false);
+    if completion.includes_usage(stream) && reply.act == ReplyAction::Answer {
+        (open.said.prompt_tokens, open.said.completion_tokens) = completion.reported_tokens();
     }
     if stream {
-        play_stream(conn, &request.path, reply, &answer, open).await
+        play_stream(conn, &request.path, reply, &completion, open).await
     } else {
-        play_plain(conn, reply, &answer, open).await
+        play_plain(conn, reply, &completion, open).await
     }
 }
 
@@ -85,17 +85,17 @@ async fn play_status(
 async fn play_plain(
     conn: &mut Conn,
     reply: &Reply,
-    answer: &MockCompletion,
+    completion: &MockCompletion,
     open: &mut CallGuard,
 ) -> Result<ConnAction, DisconnectError> {
     pause(conn, Instant::now() + Duration::from_millis(reply.spread_ms)).await?;
-    let body = answer.body();
+    let body = completion.body();
     let mut out = wire::head(200, "application/json", &reply.headers, &Framing::Length(body.len()));
     let head_len = out.len();
     out.extend_from_slice(&body);
     open.said.status = 200;
     if reply.act == ReplyAction::Answer {
-        open.said.emitted_tokens = answer.tokens();
+        open.said.emitted_tokens = completion.tokens();
         open.finish();
         conn.write(&out).await?;
         return Ok(ConnAction::KeepOpen);
@@ -108,15 +108,15 @@ async fn play_stream(
     conn: &mut Conn,
     path: &str,
     reply: &Reply,
-    answer: &MockCompletion,
+    completion: &MockCompletion,
     open: &mut CallGuard,
 ) -> Result<ConnAction, DisconnectError> {
     let mut writer = EventWriter::new(reply);
     writer.out = wire::head(200, "text/event-stream", &reply.headers, &Framing::Chunked);
     open.said.status = 200;
-    writer.events(&answer.opening_events());
+    writer.events(&completion.opening_events());
     writer.flush(conn).await?;
-    let chunks = answer.chunks();
+    let chunks = completion.chunks();
     let stop_at = match reply.act {
         ReplyAction::HangAfter { chunks }
         | ReplyAction::CutAfter { chunks, .. }
@@ -127,8 +127,8 @@ async fn play_stream(
     for index in 0..chunks.min(stop_at) {
         let spread = Duration::from_millis(reply.spread_ms.saturating_mul(index + 1) / chunks.max(1));
         pause(conn, started + spread + Duration::from_millis(reply.chunk_delay_ms.saturating_mul(index + 1))).await?;
-        writer.events(&answer.content(index));
-        open.said.emitted_tokens += answer.tokens_in(index);
+        writer.events(&completion.content(index));
+        open.said.emitted_tokens += completion.tokens_in(index);
         writer.flush(conn).await?;
     }
     match reply.act {
@@ -145,9 +145,9 @@ async fn play_stream(
             return interrupt(conn, &reply.act, open).await;
         }
     }
-    writer.events(&answer.closing_events());
+    writer.events(&completion.closing_events());
     writer.flush(conn).await?;
-    if !reply.no_done && answer.has_done() {
+    if !reply.no_done && completion.has_done() {
         writer.events(&["[DONE]".to_owned()]);
     }
     finish_stream(conn, writer, open).await

@@ -21,7 +21,7 @@ pub struct ProviderLimits {
     pub begins_with_s: u64,
 }
 
-/// The token buckets that enforce an [`ProviderLimits`].
+/// The token buckets that enforce [`ProviderLimits`].
 #[derive(Debug)]
 pub(crate) struct Buckets {
     allowance: ProviderLimits,
@@ -59,12 +59,14 @@ impl Buckets {
                 let full = (per_min - level) * 60.0 / per_min;
                 let full = time::OffsetDateTime::now_utc() + time::Duration::seconds_f64(full);
                 // Anthropic reports reset times in whole seconds.
-                let full = full.replace_nanosecond(0).expect("no second is without its beginning");
-                let full = full.format(&time::format_description::well_known::Rfc3339).expect("a moment has a form");
-                for (what, value) in
+                let full = full.replace_nanosecond(0).expect("truncating to whole seconds cannot fail");
+                let full = full
+                    .format(&time::format_description::well_known::Rfc3339)
+                    .expect("the timestamp can be formatted");
+                for (suffix, value) in
                     [("limit", per_min.to_string()), ("remaining", level.max(0.0).floor().to_string()), ("reset", full)]
                 {
-                    headers.push((format!("anthropic-ratelimit-{name}-{what}"), value));
+                    headers.push((format!("anthropic-ratelimit-{name}-{suffix}"), value));
                 }
                 wait = wait.max((cost - level) * 60.0 / per_min);
             }

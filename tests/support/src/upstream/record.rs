@@ -105,7 +105,7 @@ struct CallLog {
     calls: BTreeMap<u64, Call>,
 }
 
-/// The upstream's request recorder. In `lean` mode, it keeps only counters.
+/// The upstream's request recorder. If `counters_only` is set, it keeps only counters.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     pub(crate) lean: bool,
@@ -114,8 +114,8 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(crate) fn new(lean: bool) -> Self {
-        Self { lean, ..Self::default() }
+    pub(crate) fn new(counters_only: bool) -> Self {
+        Self { lean: counters_only, ..Self::default() }
     }
 
     fn lock_log(&self) -> MutexGuard<'_, CallLog> {
@@ -125,25 +125,25 @@ impl Recorder {
     /// Records the arrival of a call and returns a guard that records its end.
     pub(crate) fn record_arrival(self: &Arc<Self>, mut call: Call) -> CallGuard {
         let mut guard = self.lock_log();
-        let book = &mut *guard;
-        let seq = book.next_seq;
-        book.next_seq += 1;
-        book.stats.requests += 1;
-        book.stats.in_flight += 1;
-        book.stats.peak_in_flight = book.stats.peak_in_flight.max(book.stats.in_flight);
-        if !book.models.contains_key(&call.model) {
-            book.models.insert(call.model.clone(), ModelStats::default());
+        let log = &mut *guard;
+        let seq = log.next_seq;
+        log.next_seq += 1;
+        log.stats.requests += 1;
+        log.stats.in_flight += 1;
+        log.stats.peak_in_flight = log.stats.peak_in_flight.max(log.stats.in_flight);
+        if !log.models.contains_key(&call.model) {
+            log.models.insert(call.model.clone(), ModelStats::default());
         }
-        if let Some(model) = book.models.get_mut(&call.model) {
+        if let Some(model) = log.models.get_mut(&call.model) {
             model.requests += 1;
             model.in_flight += 1;
             model.peak_in_flight = model.peak_in_flight.max(model.in_flight);
         }
         let model = call.model.clone();
         call.seq = seq;
-        call.in_flight_at_arrival = book.stats.in_flight;
+        call.in_flight_at_arrival = log.stats.in_flight;
         if !self.lean {
-            book.calls.insert(seq, call);
+            log.calls.insert(seq, call);
         }
         drop(guard);
         self.changed.notify_waiters();
@@ -155,9 +155,9 @@ impl Recorder {
     }
 
     pub(crate) fn stats(&self) -> Stats {
-        let book = self.lock_log();
-        let models = book.models.iter().map(|(name, stats)| (name.clone(), stats.clone())).collect();
-        Stats { models, ..book.stats.clone() }
+        let log = self.lock_log();
+        let models = log.models.iter().map(|(name, stats)| (name.clone(), stats.clone())).collect();
+        Stats { models, ..log.stats.clone() }
     }
 
     pub(crate) fn calls(&self) -> Vec<Call> {
@@ -166,21 +166,21 @@ impl Recorder {
 
     /// Removes and returns all calls that have ended. The counters are unchanged.
     pub(crate) fn take_ended(&self) -> Vec<Call> {
-        let mut book = self.lock_log();
-        let (ended, open) = std::mem::take(&mut book.calls).into_iter().partition(|(_, call)| call.ended_us.is_some());
-        book.calls = open;
+        let mut log = self.lock_log();
+        let (ended, open) = std::mem::take(&mut log.calls).into_iter().partition(|(_, call)| call.ended_us.is_some());
+        log.calls = open;
         let ended: BTreeMap<u64, Call> = ended;
         ended.into_values().collect()
     }
 
     /// Clears the recorded calls and counters, except for requests in flight.
     pub(crate) fn clear(&self) {
-        let mut book = self.lock_log();
-        book.calls.retain(|_, call| call.ended_us.is_none());
-        let in_flight = book.stats.in_flight;
-        book.stats = Stats { requests: in_flight, in_flight, peak_in_flight: in_flight, ..Stats::default() };
-        book.models.retain(|_, model| model.in_flight > 0);
-        for model in book.models.values_mut() {
+        let mut log = self.lock_log();
+        log.calls.retain(|_, call| call.ended_us.is_none());
+        let in_flight = log.stats.in_flight;
+        log.stats = Stats { requests: in_flight, in_flight, peak_in_flight: in_flight, ..Stats::default() };
+        log.models.retain(|_, model| model.in_flight > 0);
+        for model in log.models.values_mut() {
             model.requests = model.in_flight;
             model.peak_in_flight = model.in_flight;
         }
@@ -221,17 +221,17 @@ impl CallGuard {
             return;
         }
         let mut guard = self.recorder.lock_log();
-        let book = &mut *guard;
-        let stats = &mut book.stats;
+        let log = &mut *guard;
+        let stats = &mut log.stats;
         stats.ended += 1;
         stats.in_flight = stats.in_flight.saturating_sub(1);
         stats.closed_early += u64::from(early);
         stats.prompt_tokens = stats.prompt_tokens.saturating_add(self.said.prompt_tokens.unwrap_or(0));
         stats.completion_tokens = stats.completion_tokens.saturating_add(self.said.completion_tokens.unwrap_or(0));
-        if let Some(model) = book.models.get_mut(&self.model) {
+        if let Some(model) = log.models.get_mut(&self.model) {
             model.in_flight = model.in_flight.saturating_sub(1);
         }
-        if let Some(call) = book.calls.get_mut(&self.seq) {
+        if let Some(call) = log.calls.get_mut(&self.seq) {
             let now = clock::boot_us();
             call.ended_us = Some(now);
             call.closed_early_at = early.then_some(now);

@@ -6,19 +6,19 @@ use serde_json::{Value, json};
 /// The number of events that open a stream. The sequence numbers of later events continue from this value.
 const OPENING_EVENTS: u64 = 4;
 
-fn usage(said: &ResponseContent<'_>) -> Value {
-    match said.count("prompt_tokens") {
+fn usage(mock: &ResponseContent<'_>) -> Value {
+    match mock.count("prompt_tokens") {
         Some(prompt) => json!({"input_tokens": prompt, "input_tokens_details": {"cached_tokens": 0},
-            "output_tokens": said.count("completion_tokens"), "output_tokens_details": {"reasoning_tokens": 0},
-            "total_tokens": said.count("total_tokens")}),
+            "output_tokens": mock.count("completion_tokens"), "output_tokens_details": {"reasoning_tokens": 0},
+            "total_tokens": mock.count("total_tokens")}),
         None => Value::Null,
     }
 }
 
-fn message(said: &ResponseContent<'_>, text: Option<&str>) -> Value {
+fn message(mock: &ResponseContent<'_>, text: Option<&str>) -> Value {
     let content: Vec<Value> = text.into_iter().map(part).collect();
     let status = if text.is_some() { "completed" } else { "in_progress" };
-    json!({"id": format!("msg_{}", said.id), "type": "message", "role": "assistant", "status": status, "content": content})
+    json!({"id": format!("msg_{}", mock.id), "type": "message", "role": "assistant", "status": status, "content": content})
 }
 
 fn part(text: &str) -> Value {
@@ -30,27 +30,27 @@ fn call(index: usize, id: &str, name: &str, arguments: &str, status: &str) -> Va
         "status": status})
 }
 
-fn response(said: &ResponseContent<'_>, status: &str, output: &[Value]) -> Value {
+fn response(mock: &ResponseContent<'_>, status: &str, output: &[Value]) -> Value {
     let reason = if status == "incomplete" { json!({"reason": "max_output_tokens"}) } else { Value::Null };
-    let usage = if status == "in_progress" { Value::Null } else { usage(said) };
-    json!({"id": format!("resp_{}", said.id), "object": "response", "created_at": 1_700_000_000, "status": status,
-        "model": said.model(), "output": output, "error": null, "incomplete_details": reason, "usage": usage,
+    let usage = if status == "in_progress" { Value::Null } else { usage(mock) };
+    json!({"id": format!("resp_{}", mock.id), "object": "response", "created_at": 1_700_000_000, "status": status,
+        "model": mock.model(), "output": output, "error": null, "incomplete_details": reason, "usage": usage,
         "instructions": null, "metadata": {}, "parallel_tool_calls": true, "temperature": 1.0, "tool_choice": "auto",
         "tools": [], "top_p": 1.0, "previous_response_id": null})
 }
 
-fn output(said: &ResponseContent<'_>) -> Vec<Value> {
-    let calls = said.calls().map(|(index, id, name, arguments)| call(index, id, name, arguments, "completed"));
-    std::iter::once(message(said, Some(&said.text))).chain(calls).collect()
+fn output(mock: &ResponseContent<'_>) -> Vec<Value> {
+    let calls = mock.calls().map(|(index, id, name, arguments)| call(index, id, name, arguments, "completed"));
+    std::iter::once(message(mock, Some(&mock.text))).chain(calls).collect()
 }
 
-fn status(said: &ResponseContent<'_>) -> &'static str {
-    if said.finish == "length" { "incomplete" } else { "completed" }
+fn status(mock: &ResponseContent<'_>) -> &'static str {
+    if mock.finish == "length" { "incomplete" } else { "completed" }
 }
 
 /// Returns the body of a non-streaming response.
-pub(super) fn body(said: &ResponseContent<'_>) -> String {
-    response(said, status(said), &output(said)).to_string()
+pub(super) fn body(mock: &ResponseContent<'_>) -> String {
+    response(mock, status(mock), &output(mock)).to_string()
 }
 
 fn event(sequence: u64, mut value: Value) -> String {
@@ -63,36 +63,36 @@ fn number_events(from: u64, events: Vec<Value>) -> Vec<String> {
 }
 
 /// Returns the events that open a stream.
-pub(super) fn opening_events(said: &ResponseContent<'_>) -> Vec<String> {
-    let begun = response(said, "in_progress", &[]);
+pub(super) fn opening_events(mock: &ResponseContent<'_>) -> Vec<String> {
+    let in_progress = response(mock, "in_progress", &[]);
     let events = vec![
-        json!({"type": "response.created", "response": begun}),
-        json!({"type": "response.in_progress", "response": begun}),
-        json!({"type": "response.output_item.added", "output_index": 0, "item": message(said, None)}),
-        json!({"type": "response.content_part.added", "item_id": format!("msg_{}", said.id), "output_index": 0,
+        json!({"type": "response.created", "response": in_progress}),
+        json!({"type": "response.in_progress", "response": in_progress}),
+        json!({"type": "response.output_item.added", "output_index": 0, "item": message(mock, None)}),
+        json!({"type": "response.content_part.added", "item_id": format!("msg_{}", mock.id), "output_index": 0,
             "content_index": 0, "part": part("")}),
     ];
     number_events(0, events)
 }
 
 /// Returns the event for text chunk `index`.
-pub(super) fn content(said: &ResponseContent<'_>, index: u64, text: &Value) -> String {
-    let value = json!({"type": "response.output_text.delta", "item_id": format!("msg_{}", said.id), "output_index": 0,
+pub(super) fn content(mock: &ResponseContent<'_>, index: u64, text: &Value) -> String {
+    let value = json!({"type": "response.output_text.delta", "item_id": format!("msg_{}", mock.id), "output_index": 0,
         "content_index": 0, "delta": text, "logprobs": []});
     event(OPENING_EVENTS + index, value)
 }
 
 /// Returns the events that close a stream after `pieces` text chunks.
-pub(super) fn closing_events(said: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
-    let id = format!("msg_{}", said.id);
+pub(super) fn closing_events(mock: &ResponseContent<'_>, pieces: u64) -> Vec<String> {
+    let id = format!("msg_{}", mock.id);
     let mut events = vec![
         json!({"type": "response.output_text.done", "item_id": id, "output_index": 0, "content_index": 0,
-            "text": said.text, "logprobs": []}),
+            "text": mock.text, "logprobs": []}),
         json!({"type": "response.content_part.done", "item_id": id, "output_index": 0, "content_index": 0,
-            "part": part(&said.text)}),
-        json!({"type": "response.output_item.done", "output_index": 0, "item": message(said, Some(&said.text))}),
+            "part": part(&mock.text)}),
+        json!({"type": "response.output_item.done", "output_index": 0, "item": message(mock, Some(&mock.text))}),
     ];
-    for (index, id, name, arguments) in said.calls() {
+    for (index, id, name, arguments) in mock.calls() {
         events.push(json!({"type": "response.output_item.added", "output_index": index,
             "item": call(index, id, name, "", "in_progress")}));
         // Split the arguments into two chunks, neither of which is valid JSON.
@@ -106,7 +106,7 @@ pub(super) fn closing_events(said: &ResponseContent<'_>, pieces: u64) -> Vec<Str
         events.push(json!({"type": "response.output_item.done", "output_index": index,
             "item": call(index, id, name, arguments, "completed")}));
     }
-    let status = status(said);
-    events.push(json!({"type": format!("response.{status}"), "response": response(said, status, &output(said))}));
+    let status = status(mock);
+    events.push(json!({"type": format!("response.{status}"), "response": response(mock, status, &output(mock))}));
     number_events(OPENING_EVENTS + pieces, events)
 }

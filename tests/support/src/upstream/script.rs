@@ -52,8 +52,8 @@ impl Script {
 
     /// Sets the provider's rate limits.
     #[must_use]
-    pub fn with_limits(self, allowance: ProviderLimits) -> Self {
-        Self { allowance: Some(allowance), ..self }
+    pub fn with_limits(self, limits: ProviderLimits) -> Self {
+        Self { allowance: Some(limits), ..self }
     }
 
     /// Appends a rule after the existing rules.

@@ -1,8 +1,8 @@
 //! Sends signed alerts to a webhook, and retries each alert until the webhook accepts it.
 //!
 //! A quota alert is sent once per window for each threshold: 80, 90 and 100 percent. The webhook also receives alerts
-//! about implausible provider usage (`admin/src/background/alerts/implausible_usage.rs`) and about requests that the firewall blocked
-//! (`admin/src/background/alerts/blocked_requests.rs`).
+//! about implausible provider usage (`admin/src/background/alerts/implausible_usage.rs`) and about requests
+//! that a guardrail blocked (`admin/src/background/alerts/blocked_requests.rs`).
 //!
 //! Every node detects quota thresholds in its own copy of the ledger, but only the leader sends the alerts. A new
 //! leader resends the alerts of the last few minutes, because the previous leader's progress is unknown. Receivers
@@ -85,10 +85,10 @@ fn run_quota_alerts<'a>(
         let mut leadership = leader.group().leadership();
         let mut pause = Duration::ZERO;
         loop {
-            let leads = leadership.borrow_and_update().is_leader;
+            let is_leader = leadership.borrow_and_update().is_leader;
             let age = |alert: &Alert| leader.stamp().0.saturating_sub(alert.at.0);
-            waiting.retain(|alert| age(alert) < if leads { RETRY_PERIOD_US } else { RETENTION_US });
-            if !leads || waiting.is_empty() {
+            waiting.retain(|alert| age(alert) < if is_leader { RETRY_PERIOD_US } else { RETENTION_US });
+            if !is_leader || waiting.is_empty() {
                 reporter.skip();
             }
             tokio::select! {
@@ -97,7 +97,7 @@ fn run_quota_alerts<'a>(
                         let alert = alert(at, &effect);
                         // Old effects are replayed at startup, and their alerts were sent long ago.
                         if age(&alert) < RETENTION_US {
-                            push(&mut waiting, alert, leads);
+                            push(&mut waiting, alert, is_leader);
                         }
                     }
                     Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "this node fell behind and missed quota alerts"),
@@ -107,7 +107,7 @@ fn run_quota_alerts<'a>(
                     Ok(()) => pause = Duration::ZERO,
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(pause), if leads && !waiting.is_empty() => {
+                () = tokio::time::sleep(pause), if is_leader && !waiting.is_empty() => {
                     pause = send(&mut waiting, identity, webhook.as_ref(), pause, reporter).await;
                 }
                 // Wake up periodically to drop expired alerts.
@@ -117,8 +117,8 @@ fn run_quota_alerts<'a>(
     })
 }
 
-fn push(waiting: &mut VecDeque<Alert>, alert: Alert, leads: bool) {
-    if leads {
+fn push(waiting: &mut VecDeque<Alert>, alert: Alert, is_leader: bool) {
+    if is_leader {
         tracing::warn!(id = alert.id, alert = %alert.body, "quota usage reached an alert threshold");
     }
     if waiting.len() == QUEUED_MAX

@@ -67,23 +67,23 @@ pub fn reject_second_cluster(
     let group = group.clone();
     Box::pin(async move {
         // The check needs a database. The node checks again while it serves requests.
-        let (Some(own), true) = (group.cluster_id().map(hex::encode), identity.database().is_prepared()) else {
+        let (Some(own_id), true) = (group.cluster_id().map(hex::encode), identity.database().is_prepared()) else {
             return Ok(());
         };
         let database = identity.database();
         let mut others = OtherClusters::default();
         for _ in 0..STARTUP_CHECKS {
-            let looked = async {
-                write_heartbeat(database, &own).await?;
-                others.refresh(database, &own).await
+            let check = async {
+                write_heartbeat(database, &own_id).await?;
+                others.refresh(database, &own_id).await
             };
-            match tokio::time::timeout(identity.allow_for_distance(CHECK_TIMEOUT), looked).await {
+            match tokio::time::timeout(identity.allow_for_distance(CHECK_TIMEOUT), check).await {
                 Ok(Ok(())) => {}
                 _ => return Ok(()),
             }
             if let Some(other) = others.running_cluster() {
                 // This cluster never ran, so remove its row.
-                let _ = database.run(sql("DELETE FROM clusters WHERE id = $1").bind(&*own)).await;
+                let _ = database.run(sql("DELETE FROM clusters WHERE id = $1").bind(&*own_id)).await;
                 return Err(DatabaseInUseError { cluster_id: other.to_owned() });
             }
             if others.0.is_empty() {
@@ -101,16 +101,20 @@ pub fn reject_second_cluster(
 struct OtherClusters(BTreeMap<String, (u64, u32, u32)>);
 
 impl OtherClusters {
-    async fn refresh(&mut self, database: &Database, own: &str) -> Result<(), sqlx::Error> {
+    async fn refresh(&mut self, database: &Database, own_id: &str) -> Result<(), sqlx::Error> {
         let text = "SELECT id, beats FROM clusters WHERE id <> $1 AND over_by IS NULL";
-        let rows = database.fetch_all(sql(text).bind(own)).await?;
+        let rows = database.fetch_all(sql(text).bind(own_id)).await?;
         let mut now = BTreeMap::new();
         for row in rows {
             let id = row.text("id")?;
-            let beats = row.unsigned("beats")?;
-            let (last, grown, silent) = self.0.get(&id).copied().unwrap_or((beats, 0, 0));
-            let seen = if beats > last { (beats, grown + 1, 0) } else { (beats, grown, silent + 1) };
-            now.insert(id, if seen.2 > MISSED_HEARTBEATS_MAX { (beats, 0, seen.2) } else { seen });
+            let heartbeats = row.unsigned("beats")?;
+            let (last, increases, idle_checks) = self.0.get(&id).copied().unwrap_or((heartbeats, 0, 0));
+            let seen = if heartbeats > last {
+                (heartbeats, increases + 1, 0)
+            } else {
+                (heartbeats, increases, idle_checks + 1)
+            };
+            now.insert(id, if seen.2 > MISSED_HEARTBEATS_MAX { (heartbeats, 0, seen.2) } else { seen });
         }
         self.0 = now;
         Ok(())
@@ -119,28 +123,37 @@ impl OtherClusters {
     /// Returns the ID of a running cluster. Two increases are required, because a single heartbeat may be a cluster's
     /// last.
     fn running_cluster(&self) -> Option<&str> {
-        self.0.iter().find(|(_, (_, grown, _))| *grown >= 2).map(|(id, _)| id.as_str())
+        self.0.iter().find(|(_, (_, increases, _))| *increases >= 2).map(|(id, _)| id.as_str())
     }
 
     /// Returns whether another cluster may be waiting for this cluster's heartbeats.
     fn has_new_cluster(&self) -> bool {
-        self.0.values().any(|(_, _, silent)| *silent < HEARTBEAT_CHECKS)
+        self.0.values().any(|(_, _, idle_checks)| *idle_checks < HEARTBEAT_CHECKS)
     }
 }
 
 /// Starts the job that checks the database until the node leaves the cluster.
-pub fn start_job(identity: Identity, group: Participant, doubles: DuplicateInstances) -> tokio::task::JoinHandle<()> {
+pub fn start_job(
+    identity: Identity,
+    group: Participant,
+    duplicates: DuplicateInstances,
+) -> tokio::task::JoinHandle<()> {
     let jobs = identity.jobs().clone();
     let job = Job::new("cluster-fencing").needs_database();
-    jobs.supervise(job, (identity, group, doubles), |(identity, group, doubles), reporter| {
-        Box::pin(check_repeatedly(identity, group, doubles, reporter))
+    jobs.supervise(job, (identity, group, duplicates), |(identity, group, duplicates), reporter| {
+        Box::pin(check_repeatedly(identity, group, duplicates, reporter))
     })
 }
 
-async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &DuplicateInstances, reporter: &Reporter) {
+async fn check_repeatedly(
+    identity: &Identity,
+    group: &Participant,
+    duplicates: &DuplicateInstances,
+    reporter: &Reporter,
+) {
     let mut seen = HeartbeatCounts::new();
     let mut others = OtherClusters::default();
-    let mut beats = OwnHeartbeats::default();
+    let mut own_heartbeats = OwnHeartbeats::default();
     while group.fatal().borrow().is_none() {
         // Poll quickly, also at startup: a node of a replaced cluster serves requests until its first check.
         if !reporter.may_run() || !identity.database().is_prepared() {
@@ -152,8 +165,9 @@ async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &Du
             match tokio::time::timeout(timeout, check_replacement(identity.database(), group, &mut seen)).await {
                 Ok(Ok(Some(reason))) => return group.leave(reason),
                 Ok(Ok(None)) => {
-                    let beside = check_duplicates(identity.database(), group, (&mut others, &mut beats), doubles);
-                    tokio::time::timeout(timeout, beside).await
+                    let duplicate_check =
+                        check_duplicates(identity.database(), group, (&mut others, &mut own_heartbeats), duplicates);
+                    tokio::time::timeout(timeout, duplicate_check).await
                 }
                 failed => failed.map(|result| result.map(drop)),
             };
@@ -171,8 +185,8 @@ async fn check_replacement(
     group: &Participant,
     seen: &mut HeartbeatCounts,
 ) -> Result<Option<String>, sqlx::Error> {
-    let Some(own) = group.cluster_id() else { return Ok(None) };
-    let id = hex::encode(own);
+    let Some(own_id) = group.cluster_id() else { return Ok(None) };
+    let id = hex::encode(own_id);
     if let (_, Some(by)) = read(database, &id).await? {
         return Ok(Some(format!(
             "cluster {id} was replaced by cluster {by}. To bring this node back, clear its data directory and add \
@@ -182,23 +196,23 @@ async fn check_replacement(
     if !group.leadership().borrow().is_leader {
         return Ok(None);
     }
-    for (old, over) in group.replaced_clusters() {
-        let is_silent = match over {
+    for (old, replacement) in group.replaced_clusters() {
+        let is_silent = match replacement {
             ReplacementStatus::Now => true,
             // With SQLite, clusters write no regular heartbeats.
             ReplacementStatus::IfSilent if !database.is_server() => continue,
             ReplacementStatus::IfSilent => {
-                let (beats, _) = read(database, &hex::encode(old)).await?;
-                let (last, looks) = seen.get(&old).copied().unwrap_or((beats, 0));
-                if beats != last {
+                let (heartbeats, _) = read(database, &hex::encode(old)).await?;
+                let (last, idle_checks) = seen.get(&old).copied().unwrap_or((heartbeats, 0));
+                if heartbeats != last {
                     return Ok(Some(format!(
                         "this cluster was restored from a backup of cluster {}, which is running and uses the same \
                          database. To rehearse a restore, set `identity.database_url` to a separate database",
                         hex::encode(old)
                     )));
                 }
-                seen.insert(old, (beats, looks + 1));
-                looks >= MISSED_HEARTBEATS_MAX
+                seen.insert(old, (heartbeats, idle_checks + 1));
+                idle_checks >= MISSED_HEARTBEATS_MAX
             }
         };
         if is_silent {
@@ -212,6 +226,7 @@ async fn check_replacement(
 #[derive(Debug, Default)]
 struct OwnHeartbeats {
     last: Option<u64>,
+    /// The number of consecutive checks in which the count grew by more than one.
     twice: u32,
 }
 
@@ -220,32 +235,33 @@ struct OwnHeartbeats {
 async fn check_duplicates(
     database: &Database,
     group: &Participant,
-    (others, own_beats): (&mut OtherClusters, &mut OwnHeartbeats),
-    doubles: &DuplicateInstances,
+    (others, own_heartbeats): (&mut OtherClusters, &mut OwnHeartbeats),
+    duplicates: &DuplicateInstances,
 ) -> Result<(), sqlx::Error> {
-    let Some(own) = group.cluster_id().map(hex::encode).filter(|_| group.leadership().borrow().is_leader) else {
-        *own_beats = OwnHeartbeats::default();
-        doubles.set(DuplicateInstances::TWO_CLUSTERS, None);
-        doubles.set(DuplicateInstances::DUPLICATE_NODE, None);
+    let Some(own_id) = group.cluster_id().map(hex::encode).filter(|_| group.leadership().borrow().is_leader) else {
+        *own_heartbeats = OwnHeartbeats::default();
+        duplicates.set(DuplicateInstances::TWO_CLUSTERS, None);
+        duplicates.set(DuplicateInstances::DUPLICATE_NODE, None);
         return Ok(());
     };
-    others.refresh(database, &own).await?;
-    let two =
-        others.running_cluster().map(|other| format!("cluster {other} uses the same database as this cluster ({own})"));
-    doubles.set(DuplicateInstances::TWO_CLUSTERS, two);
+    others.refresh(database, &own_id).await?;
+    let shared_database = others
+        .running_cluster()
+        .map(|other| format!("cluster {other} uses the same database as this cluster ({own_id})"));
+    duplicates.set(DuplicateInstances::TWO_CLUSTERS, shared_database);
     if !database.is_server() && !others.has_new_cluster() {
-        *own_beats = OwnHeartbeats::default();
+        *own_heartbeats = OwnHeartbeats::default();
         return Ok(());
     }
-    write_heartbeat(database, &own).await?;
-    let (beats, _) = read(database, &own).await?;
-    let is_twice = own_beats.last.is_some_and(|last| beats > last + 1);
-    own_beats.twice = if is_twice { own_beats.twice + 1 } else { 0 };
-    own_beats.last = Some(beats);
+    write_heartbeat(database, &own_id).await?;
+    let (heartbeats, _) = read(database, &own_id).await?;
+    let has_second_writer = own_heartbeats.last.is_some_and(|last| heartbeats > last + 1);
+    own_heartbeats.twice = if has_second_writer { own_heartbeats.twice + 1 } else { 0 };
+    own_heartbeats.last = Some(heartbeats);
     // Two nodes may briefly both write heartbeats after a leader change.
-    let twice = (own_beats.twice >= MISSED_HEARTBEATS_MAX)
-        .then(|| format!("cluster {own} has two leaders because its data was copied and both copies are running"));
-    doubles.set(DuplicateInstances::DUPLICATE_NODE, twice);
+    let duplicate_node = (own_heartbeats.twice >= MISSED_HEARTBEATS_MAX)
+        .then(|| format!("cluster {own_id} has two leaders because its data was copied and both copies are running"));
+    duplicates.set(DuplicateInstances::DUPLICATE_NODE, duplicate_node);
     Ok(())
 }
 

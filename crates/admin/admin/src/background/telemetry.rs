@@ -98,17 +98,17 @@ impl Telemetry {
     /// Each installation starts its day at a different time, so that they do not all report at midnight.
     fn daily_claim_key(&self) -> [u8; 16] {
         let cluster = Sha256::digest(self.leader.group().cluster_id().unwrap_or_default());
-        let begins_us = u64::from_be_bytes(std::array::from_fn(|at| cluster[at])) % DAY_US;
-        let day = clock::wall_us().saturating_add(begins_us) / DAY_US;
+        let day_offset_us = u64::from_be_bytes(std::array::from_fn(|at| cluster[at])) % DAY_US;
+        let day = clock::wall_us().saturating_add(day_offset_us) / DAY_US;
         let name = Sha256::new().chain_update(b"telemetry of a day").chain_update(day.to_be_bytes()).finalize();
         std::array::from_fn(|at| name[at])
     }
 
     /// Sends today's report, unless a node has already sent it.
-    async fn report_today(&self, own: [u8; 16]) -> Result<(), String> {
+    async fn report_today(&self, process_id: [u8; 16]) -> Result<(), String> {
         let key = self.daily_claim_key();
         let node = NodeId(self.leader.group().identity().node_id);
-        let claim = Op::Claim { key, node, request: own, asked: key, ttl_us: 2 * DAY_US };
+        let claim = Op::Claim { key, node, request: process_id, asked: key, ttl_us: 2 * DAY_US };
         let is_first = self.leader.with_state(|state| state.active_claim(&key, self.leader.stamp())).is_none();
         if !is_first || !matches!(self.leader.propose(vec![claim]).await.as_deref(), Ok([Outcome::Done])) {
             return Ok(());
@@ -116,7 +116,7 @@ impl Telemetry {
         let sent = self.send().await;
         if sent.is_err() {
             // If releasing the claim fails, today's report is skipped.
-            let _ = self.leader.propose(vec![Op::Release { key, request: own }]).await;
+            let _ = self.leader.propose(vec![Op::Release { key, request: process_id }]).await;
         }
         sent
     }
@@ -135,15 +135,15 @@ impl Telemetry {
     }
 
     async fn run(&self, reporter: &jobs::Reporter) {
-        let life = [self.leader.group().identity().node_id, clock::wall_us()].map(u64::to_be_bytes).concat();
-        let own: [u8; 16] = std::array::from_fn(|at| life[at]);
+        let id_bytes = [self.leader.group().identity().node_id, clock::wall_us()].map(u64::to_be_bytes).concat();
+        let process_id: [u8; 16] = std::array::from_fn(|at| id_bytes[at]);
         let mut leadership = self.leader.group().leadership();
         while leadership.wait_for(|now| now.is_leader).await.is_ok() {
             tokio::time::sleep(INITIAL_DELAY).await;
             if !reporter.may_run() {
                 continue;
             }
-            let sent = self.report_today(own).await;
+            let sent = self.report_today(process_id).await;
             reporter.report(&sent);
             if let Err(why) = sent {
                 tracing::info!(why, "failed to send telemetry; retrying in 30 min");
@@ -190,8 +190,8 @@ mod tests {
     #[test]
     fn a_newer_version_consists_of_digits_and_dots() {
         assert_eq!(parse_version(&json!("0.12.3")).as_deref(), Some("0.12.3"));
-        for wrong in [json!("1.0 <b>"), json!(""), json!(7), json!("\u{1b}[2J1.0"), json!("1".repeat(30))] {
-            assert_eq!(parse_version(&wrong), None, "{wrong}");
+        for invalid in [json!("1.0 <b>"), json!(""), json!(7), json!("\u{1b}[2J1.0"), json!("1".repeat(30))] {
+            assert_eq!(parse_version(&invalid), None, "{invalid}");
         }
     }
 }

@@ -39,17 +39,17 @@ pub(crate) async fn collect_local(app: &App) -> Activity {
         waiting: queue.requests,
         longest_us: queue.longest_us,
     });
-    let refused = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
-    let refused = refused.iter().take(ROWS_MAX).map(|(count, refused)| RejectionActivity {
-        key: refused.key.as_ref().map(|(_, name)| name.to_string()),
-        client: refused.client.map(|address| address.to_string()),
-        reason: refused.reason.to_owned(),
+    let rejected = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let rejected = rejected.iter().take(ROWS_MAX).map(|(count, rejected)| RejectionActivity {
+        key: rejected.key.as_ref().map(|(_, name)| name.to_string()),
+        client: rejected.client.map(|address| address.to_string()),
+        reason: rejected.reason.to_owned(),
         refused: *count,
     });
     Activity {
         running: running.collect(),
         waiting: waiting.collect(),
-        refused: refused.collect(),
+        refused: rejected.collect(),
         silent_nodes: Vec::new(),
     }
 }

@@ -22,8 +22,8 @@ pub(crate) type CacheSizes = BTreeMap<String, (u64, u64)>;
 pub(crate) async fn broadcast_change(app: &App, leader: &Leader, scope: Scope) {
     let changed_at = Instant::now();
     let call = InvalidateCacheCall { id: scope.id };
-    let (here, others) = tokio::join!(apply_change(app, scope), peers::query_all(leader, call, PEER_TIMEOUT));
-    if !here || others.iter().any(|(_, has_read)| *has_read != Some(true)) {
+    let (local, others) = tokio::join!(apply_change(app, scope), peers::query_all(leader, call, PEER_TIMEOUT));
+    if !local || others.iter().any(|(_, has_read)| *has_read != Some(true)) {
         tokio::time::sleep_until(changed_at + SETTINGS_TTL).await;
     }
 }
@@ -32,9 +32,9 @@ pub(crate) async fn broadcast_change(app: &App, leader: &Leader, scope: Scope) {
 pub(crate) async fn cluster_sizes(app: &App, leader: &Leader) -> CacheSizes {
     let mut all = local_sizes(app);
     let others = peers::query_all(leader, CacheSizesCall, PEER_TIMEOUT).await;
-    for (id, (answers, bytes)) in others.into_iter().filter_map(|(_, held)| held).flatten() {
+    for (id, (responses, bytes)) in others.into_iter().filter_map(|(_, sizes)| sizes).flatten() {
         let sum = all.entry(id).or_default();
-        *sum = (sum.0 + answers, sum.1 + bytes);
+        *sum = (sum.0 + responses, sum.1 + bytes);
     }
     all
 }
@@ -55,6 +55,6 @@ async fn apply_change(app: &App, scope: Scope) -> bool {
 
 /// Returns the sizes of this node's caches.
 pub(crate) fn local_sizes(app: &App) -> CacheSizes {
-    let of = |scope: Scope| Some((hex::encode(scope.id), app.answers.store()?.cache_size(scope)));
-    app.caches.scopes().into_iter().filter_map(of).collect()
+    let size_entry = |scope: Scope| Some((hex::encode(scope.id), app.answers.store()?.cache_size(scope)));
+    app.caches.scopes().into_iter().filter_map(size_entry).collect()
 }

@@ -60,8 +60,8 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 }
 
 async fn check_drift(app: &App, leader: &Leader) -> Vec<String> {
-    let own = local_entries(app);
-    let own_sum = checksum(&own);
+    let local = local_entries(app);
+    let own_sum = checksum(&local);
     let sums = peers::query_all(leader, ConfigChecksumCall, PEER_TIMEOUT).await;
     if sums.iter().all(|(_, sum)| sum.as_ref().is_none_or(|sum| *sum == own_sum)) {
         return Vec::new();
@@ -69,7 +69,7 @@ async fn check_drift(app: &App, leader: &Leader) -> Vec<String> {
     let others = peers::query_all(leader, ConfigModelsCall, PEER_TIMEOUT).await;
     let id = leader.group().identity().node_id;
     let all = others.into_iter().filter_map(|(node, entries)| Some((node, entries?)));
-    describe_differences(&std::iter::once((id, own)).chain(all).collect())
+    describe_differences(&std::iter::once((id, local)).chain(all).collect())
 }
 
 /// Describes the differences between the files, with one message for each kind of difference.
@@ -93,12 +93,12 @@ fn describe_differences(all: &BTreeMap<u64, Entries>) -> Vec<String> {
                 .push(name);
         }
     }
-    let sentence = |(what, names): (String, Vec<&str>)| {
+    let to_message = |(difference, names): (String, Vec<&str>)| {
         let first = names.iter().take(LISTED_MAX).map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
         let more = names.len().saturating_sub(LISTED_MAX);
-        if more > 0 { format!("{what} {first} and {more} more") } else { format!("{what} {first}") }
+        if more > 0 { format!("{difference} {first} and {more} more") } else { format!("{difference} {first}") }
     };
-    found.into_iter().map(sentence).collect()
+    found.into_iter().map(to_message).collect()
 }
 
 #[cfg(test)]

@@ -72,16 +72,16 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
 }
 
 async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
-    for look in 0u32.. {
-        let strangers = check_missing_tenants(app, quotas).await;
-        reporter.report(&strangers);
-        let strangers = strangers.unwrap_or_default();
-        if let (Some(what), false) = (strangers.first(), app.notices().contains_key(TENANTS_MISSING)) {
-            tracing::error!("{what}; run `gateway database move` to copy them from the previous database");
+    for check_count in 0u32.. {
+        let problems = check_missing_tenants(app, quotas).await;
+        reporter.report(&problems);
+        let problems = problems.unwrap_or_default();
+        if let (Some(message), false) = (problems.first(), app.notices().contains_key(TENANTS_MISSING)) {
+            tracing::error!("{message}; run `gateway database move` to copy them from the previous database");
         }
-        let is_known = !strangers.is_empty() || look >= STARTUP_CHECKS;
-        if !strangers.is_empty() || app.notices().contains_key(TENANTS_MISSING) {
-            app.set_notices(TENANTS_MISSING, strangers);
+        let is_known = !problems.is_empty() || check_count >= STARTUP_CHECKS;
+        if !problems.is_empty() || app.notices().contains_key(TENANTS_MISSING) {
+            app.set_notices(TENANTS_MISSING, problems);
         }
         if is_known {
             let all = databases_by_node(app, &quotas.leader).await;
@@ -95,14 +95,14 @@ async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
 async fn check_missing_tenants(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, String> {
     let known = quotas.list(None, SAMPLE_MAX);
     // Marketplace limits have no owner in the database. Their versions are seconds since 1970.
-    let is_of_database = |scope: &Scope| {
+    let has_database_owner = |scope: &Scope| {
         let limits = quotas.leader.with_state(|state| state.tenant_limits(*scope));
         scope.kind != ScopeKind::Session
             && !scope.is_per_model()
             && !scope.is_end_user()
             && limits.is_some_and(|limits| limits.version < VERSION_MAX)
     };
-    let scopes: Vec<Scope> = known.into_iter().map(|(scope, _)| scope).filter(is_of_database).collect();
+    let scopes: Vec<Scope> = known.into_iter().map(|(scope, _)| scope).filter(has_database_owner).collect();
     let names = app.identity.try_names(&scopes).await.map_err(|error| error.to_string())?;
     // A deleted tenant keeps its name, so a subset can be missing only if a backup is older than the ledger.
     if scopes.is_empty() || !names.is_empty() {

@@ -166,9 +166,9 @@ fn pool(pool: &ledger::state::PoolView) -> ModelLimits {
 }
 
 fn node(state: &State, id: NodeId) -> PastNodeState {
-    let who = state.lease_id(id).unwrap_or_default();
-    let part = state.node_status(id).map_or("whole", status_name).to_owned();
-    PastNodeState { id: id.0, incarnation: who.incarnation.0, epoch: who.epoch.0, part }
+    let lease = state.lease_id(id).unwrap_or_default();
+    let status = state.node_status(id).map_or("whole", status_name).to_owned();
+    PastNodeState { id: id.0, incarnation: lease.incarnation.0, epoch: lease.epoch.0, part: status }
 }
 
 fn quota(scope: Scope, view: &QuotaView) -> PastQuotaState {

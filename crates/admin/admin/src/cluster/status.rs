@@ -88,8 +88,8 @@ impl Capacity {
             ClusterChange::Remove(id) => changed(group.remove(id).await).map_err(|error| explain_removal(id, error)),
             ClusterChange::Transfer(Some(id)) => changed(group.transfer_leader(id).await),
             ClusterChange::Transfer(None) => {
-                let nobody = || AdminError::Unavailable("another voter".to_owned());
-                changed(group.transfer_leader(group.successor().await.ok_or_else(nobody)?).await)
+                let no_other_voter = || AdminError::Unavailable("another voter".to_owned());
+                changed(group.transfer_leader(group.successor().await.ok_or_else(no_other_voter)?).await)
             }
         }?;
         Ok(self.survey(false).await)
@@ -98,10 +98,16 @@ impl Capacity {
     /// Drains a node so that it releases its capacity, or returns the node to service.
     async fn drain(&self, id: u64, on: bool, by: &str) -> Result<(), AdminError> {
         self.node_lease(id)?;
-        let stays = |member: &Member| member.role == Role::Voter && member.id != id && !self.is_leaving(member.id);
-        let someone =
-            self.leader.group().survey().await.iter().any(|(member, standing)| standing.is_some() && stays(member));
-        if on && !someone {
+        let is_remaining_voter =
+            |member: &Member| member.role == Role::Voter && member.id != id && !self.is_leaving(member.id);
+        let has_remaining_voter = self
+            .leader
+            .group()
+            .survey()
+            .await
+            .iter()
+            .any(|(member, status)| status.is_some() && is_remaining_voter(member));
+        if on && !has_remaining_voter {
             return Err(conflict(format!(
                 "Node {id} cannot be drained, because no other voting node is available to take over."
             )));
@@ -111,15 +117,15 @@ impl Capacity {
 
     /// Releases the capacity that a dead node held, as soon as the node's lease has expired.
     async fn fence(&self, id: u64, by: &str) -> Result<(), AdminError> {
-        let (incarnation, ends) = self.node_lease(id)?;
-        let answers = |(member, standing): &(Member, Option<MemberStatus>)| member.id == id && standing.is_some();
-        if id == self.node.0 || self.leader.group().survey().await.iter().any(answers) {
+        let (incarnation, expires_at) = self.node_lease(id)?;
+        let is_responding = |(member, status): &(Member, Option<MemberStatus>)| member.id == id && status.is_some();
+        if id == self.node.0 || self.leader.group().survey().await.iter().any(is_responding) {
             return Err(conflict(format!(
                 "Node {id} is still running. Fencing releases the capacity that a stopped node \
                  had reserved, so stop the node first."
             )));
         }
-        let wait = ends.0.saturating_sub(self.leader.stamp().0);
+        let wait = expires_at.0.saturating_sub(self.leader.stamp().0);
         tokio::time::sleep(Duration::from_micros(wait)).await;
         for _ in 0..FENCE_ATTEMPTS_MAX {
             let fenced = self.propose(Op::Fence { node: NodeId(id), incarnation, by: by.into() }).await?;
@@ -135,8 +141,8 @@ impl Capacity {
     /// Returns a node's incarnation in the ledger and the time at which its lease expires.
     fn node_lease(&self, id: u64) -> Result<(Incarnation, Stamp), AdminError> {
         let row = self.leader.with_state(|state| {
-            let renewed = state.node(NodeId(id))?.renewed_at();
-            Some((state.lease_id(NodeId(id))?.incarnation, Stamp(renewed.0 + LEASE_US)))
+            let renewed_at = state.node(NodeId(id))?.renewed_at();
+            Some((state.lease_id(NodeId(id))?.incarnation, Stamp(renewed_at.0 + LEASE_US)))
         });
         row.ok_or_else(|| {
             AdminError::Unknown(format!("Node {id} was not found. Run `gateway cluster status` to see all nodes."))
@@ -154,8 +160,8 @@ impl Capacity {
         // If no majority agrees on the time, it is unknown which clock is wrong.
         let is_off = clocks.skewed_members().any(|(node, _)| node == self.node.0 || !clocks.is_agreed);
         let clock = is_off.then(|| clock_warning(clocks.is_agreed));
-        let ends = group.certificates().iter().map(|ending| ending.ends).min();
-        ends.and_then(certificate_warning).into_iter().chain(clock).collect()
+        let expires_at = group.certificates().iter().map(|ending| ending.ends).min();
+        expires_at.and_then(certificate_warning).into_iter().chain(clock).collect()
     }
 
     /// Surveys the cluster from this node.
@@ -169,13 +175,13 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     let group = leader.group();
     let members = if thorough { group.inspect().await } else { group.survey().await };
     let metrics = group.metrics();
-    let standings: Vec<&MemberStatus> = members.iter().filter_map(|(_, standing)| standing.as_ref()).collect();
-    let mark = raft::divergence::common_digest_index(&standings);
-    let silent = members.iter().filter(|(member, standing)| member.role == Role::Voter && standing.is_none());
-    let silent = silent.map(|(member, _)| member.id).filter(|_| group.is_changing()).collect();
+    let statuses: Vec<&MemberStatus> = members.iter().filter_map(|(_, status)| status.as_ref()).collect();
+    let mark = raft::divergence::common_digest_index(&statuses);
+    let unresponsive = members.iter().filter(|(member, status)| member.role == Role::Voter && status.is_none());
+    let unresponsive = unresponsive.map(|(member, _)| member.id).filter(|_| group.is_changing()).collect();
     ClusterStatus {
         file_differences: Vec::new(),
-        change_waits_for: silent,
+        change_waits_for: unresponsive,
         newest_version: None,
         node_id: group.identity().node_id,
         leader_id: metrics.leader,
@@ -183,46 +189,46 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
         committed_index: metrics.committed.unwrap_or(0),
         applied_index: metrics.applied.unwrap_or(0),
         level: leader.with_state(ledger::state::State::level),
-        nodes: members.into_iter().map(|(member, standing)| node_view(leader, member, standing, mark)).collect(),
+        nodes: members.into_iter().map(|(member, status)| node_view(leader, member, status, mark)).collect(),
     }
 }
 
 /// Builds a member's status with its digest at log index `mark`, or with its latest digest if `mark` is `None`.
-fn node_view(leader: &Leader, member: Member, standing: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
+fn node_view(leader: &Leader, member: Member, status: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
     let role = match member.role {
         Role::Voter => "voter",
         Role::Learner => "learner",
     };
     let part = leader.with_state(|state| state.node_status(NodeId(member.id)));
-    let marks = standing.as_ref().map(|standing| &standing.marks);
+    let marks = status.as_ref().map(|status| &status.marks);
     let digest = marks.and_then(|marks| match mark {
         Some(mark) => marks.get_key_value(&mark),
         None => marks.last_key_value(),
     });
-    let ends = standing.as_ref().and_then(|standing| standing.certificate_ends);
-    let clock_ahead_us = standing.as_ref().and_then(|standing| standing.clock_ahead_us);
+    let certificate_expiry = status.as_ref().and_then(|status| status.certificate_ends);
+    let clock_ahead_us = status.as_ref().and_then(|status| status.clock_ahead_us);
     let clock = clock_ahead_us
         .filter(|ahead| ahead.unsigned_abs() > SKEW_MAX_US)
         .map(|_| clock_warning(leader.group().clocks().is_agreed));
-    let warnings = ends.and_then(certificate_warning).into_iter().chain(clock);
+    let warnings = certificate_expiry.and_then(certificate_warning).into_iter().chain(clock);
     ClusterNode {
-        certificate_ends: ends.map(|seconds| rfc3339(seconds.saturating_mul(1_000_000))),
+        certificate_ends: certificate_expiry.map(|seconds| rfc3339(seconds.saturating_mul(1_000_000))),
         clock_ahead_ms: clock_ahead_us.map(|ahead| ahead / 1_000),
         round_trip_ms: leader.group().round_trip(member.id).and_then(|time| time.as_millis().try_into().ok()),
-        refused: leader.group().rejection(member.id).filter(|_| standing.is_none()),
+        refused: leader.group().rejection(member.id).filter(|_| status.is_none()),
         warnings: warnings.map(str::to_owned).collect(),
         part: part.filter(|part| *part != NodeStatus::Active).map(|part| status_name(part).to_owned()),
         digest: digest.map(|(_, digest)| Digest(*digest).to_string()),
         digest_index: digest.map(|(&index, _)| index),
-        damaged: standing.as_ref().is_some_and(|standing| standing.is_damaged),
+        damaged: status.as_ref().is_some_and(|status| status.is_damaged),
         id: member.id,
         addr: member.addr,
         role: role.to_owned(),
-        alive: standing.is_some(),
+        alive: status.is_some(),
         matched_index: member.matched,
-        applied_index: standing.as_ref().and_then(|standing| standing.applied),
-        level: standing.as_ref().map(|standing| standing.level),
-        version: standing.map(|standing| standing.version),
+        applied_index: status.as_ref().and_then(|status| status.applied),
+        level: status.as_ref().map(|status| status.level),
+        version: status.map(|status| status.version),
     }
 }
 
@@ -230,8 +236,8 @@ fn clock_warning(is_agreed: bool) -> &'static str {
     if is_agreed { "clock_off" } else { "clocks_differ" }
 }
 
-fn certificate_warning(ends: u64) -> Option<&'static str> {
-    match expiry_status(ends) {
+fn certificate_warning(expires_at: u64) -> Option<&'static str> {
+    match expiry_status(expires_at) {
         ExpiryStatus::Past => Some("certificate_expired"),
         ExpiryStatus::Soon => Some("certificate_expires_soon"),
         ExpiryStatus::Far => None,

@@ -27,7 +27,7 @@ pub(crate) fn check_cloud_tokens(app: &App) -> Vec<KeyedFinding> {
         let models: BTreeSet<&str> = pools.iter().map(|pool| &*pool.label).collect();
         let models = models.into_iter().collect::<Vec<_>>().join(", ");
         let impact = availability.impact(&pools, None);
-        let (what, hits) = match left {
+        let (summary, impact_text) = match left {
             Some(left) if left.as_secs() < 100 * 3_600 => (
                 format!("Node {node} cannot renew its access token for {name}: {why}"),
                 format!(
@@ -52,7 +52,7 @@ pub(crate) fn check_cloud_tokens(app: &App) -> Vec<KeyedFinding> {
              30 s"
         );
         let is_critical = left.is_none() && impact.is_outage();
-        new_finding("cloud_token", &format!("{name} at node {node}"), is_critical, [what, hits, next])
+        new_finding("cloud_token", &format!("{name} at node {node}"), is_critical, [summary, impact_text, next])
     };
     failing.into_iter().map(finding).collect()
 }

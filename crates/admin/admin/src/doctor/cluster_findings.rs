@@ -78,12 +78,12 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Key
         status.nodes.iter().flat_map(|node| &node.warnings).any(|warning| warning == "certificate_expired");
     let mut all = Vec::new();
     if !status.change_waits_for.is_empty() {
-        let what = format!("A cluster membership change is waiting for {}", node_list(&status.change_waits_for));
-        let hits = "No other membership changes can be made until this one completes".to_owned();
+        let summary = format!("A cluster membership change is waiting for {}", node_list(&status.change_waits_for));
+        let impact = "No other membership changes can be made until this one completes".to_owned();
         let next = "Start the missing node or restore its network connection. The change will then complete \
             automatically"
             .to_owned();
-        all.push(new_finding("change_waits", "", false, [what, hits, next]));
+        all.push(new_finding("change_waits", "", false, [summary, impact, next]));
     }
     for node in &status.nodes {
         all.extend(rejected_connection(status.node_id, node, is_down(node)));
@@ -91,13 +91,13 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Key
             all.push(node_down(node, has_expired_certificate));
         }
         if node.damaged {
-            let what = format!("The cluster state stored on node {} is corrupted", node.id);
+            let summary = format!("The cluster state stored on node {} is corrupted", node.id);
             let next = format!("Remove the node with `gateway cluster remove {}`, then add a replacement", node.id);
             all.push(new_finding(
                 "node_damaged",
                 &node.id.to_string(),
                 true,
-                [what, "Requests sent to this node may fail".to_owned(), next],
+                [summary, "Requests sent to this node may fail".to_owned(), next],
             ));
         }
         all.extend(node.warnings.iter().filter_map(|warning| node_warning(node.id, warning)));
@@ -112,8 +112,8 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Key
 
 fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> KeyedFinding {
     let ClusterNode { id, addr, .. } = node;
-    let what = format!("Node {id} at {addr} does not respond to the rest of the cluster");
-    let hits = "Requests sent to this node fail. Losing another node may stop the cluster".to_owned();
+    let summary = format!("Node {id} at {addr} does not respond to the rest of the cluster");
+    let impact = "Requests sent to this node fail. Losing another node may stop the cluster".to_owned();
     let next = if has_expired_certificate {
         RENEWAL_ADVICE.to_owned()
     } else {
@@ -123,23 +123,23 @@ fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> KeyedFinding 
              cluster remove {id}`"
         )
     };
-    new_finding(NODE_DOWN, &id.to_string(), false, [what, hits, next])
+    new_finding(NODE_DOWN, &id.to_string(), false, [summary, impact, next])
 }
 
 fn node_cut_off(id: u64) -> KeyedFinding {
-    let what = format!("node {id} is running, but the rest of the cluster cannot reach it");
-    let hits = format!("Requests sent to node {id} may fail. The other nodes still have a majority");
+    let summary = format!("node {id} is running, but the rest of the cluster cannot reach it");
+    let impact = format!("Requests sent to node {id} may fail. The other nodes still have a majority");
     let next = format!(
         "Check the firewall rules, `peer.listen`, `peer.via` and the certificates between node {id} and the other \
          nodes. The node will rejoin automatically"
     );
-    new_finding("node_cut_off", &id.to_string(), false, [what, hits, next])
+    new_finding("node_cut_off", &id.to_string(), false, [summary, impact, next])
 }
 
-/// Reports nodes that the observer misses although nothing shows that they are down.
+/// Reports nodes that the observer cannot reach, although nothing shows that they are down.
 fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expired_certificate: bool) -> KeyedFinding {
     let missed = node_list(missed);
-    let [what, hits, next] = if has_majority {
+    let [summary, impact, next] = if has_majority {
         [
             format!("node {observer} cannot reach {missed}, which other nodes can reach"),
             format!("Requests sent to node {observer} may fail whenever it cannot reach the leader"),
@@ -157,7 +157,7 @@ fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expi
         ]
     };
     let next = if has_expired_certificate { RENEWAL_ADVICE.to_owned() } else { next };
-    new_finding(PEERS_UNREACHABLE, &observer.to_string(), false, [what, hits, next])
+    new_finding(PEERS_UNREACHABLE, &observer.to_string(), false, [summary, impact, next])
 }
 
 /// Reports a connection that failed because of a certificate or a version. Either side can be the cause, unless the node is down for the
@@ -166,26 +166,26 @@ fn rejected_connection(observer: u64, node: &ClusterNode, is_down: bool) -> Opti
     let reason = node.refused.as_ref()?;
     let id = node.id;
     Some(if is_down {
-        let what = format!("The cluster rejects connections with node {id}: {reason}");
+        let summary = format!("The cluster rejects connections with node {id}: {reason}");
         let next = "Fix the node's certificate or upgrade its version. `gateway cluster status` shows both".to_owned();
         new_finding(
             "node_refused",
             &id.to_string(),
             true,
-            [what, "Requests sent to this node may fail".to_owned(), next],
+            [summary, "Requests sent to this node may fail".to_owned(), next],
         )
     } else {
-        let what = format!("node {observer} cannot connect to node {id}: {reason}");
-        let hits = format!("Requests sent to node {observer} may fail");
+        let summary = format!("node {observer} cannot connect to node {id}: {reason}");
+        let impact = format!("Requests sent to node {observer} may fail");
         let next =
             format!("Check the certificate, `peer.ca` and the version on node {observer}, and then on node {id}");
-        new_finding("node_refused", &format!("{observer} to {id}"), true, [what, hits, next])
+        new_finding("node_refused", &format!("{observer} to {id}"), true, [summary, impact, next])
     })
 }
 
 fn node_warning(id: u64, warning: &str) -> Option<KeyedFinding> {
     const CONNECTION_IMPACT: &str = "Nodes cannot connect to each other with an expired certificate";
-    let [what, hits, next] = match warning {
+    let [summary, impact, next] = match warning {
         "clock_off" | "clocks_differ" => [
             "has a clock that differs from the clocks of the other nodes",
             "API keys may expire and quotas may reset at the wrong time",
@@ -203,7 +203,7 @@ fn node_warning(id: u64, warning: &str) -> Option<KeyedFinding> {
         ],
         _ => return None,
     };
-    let texts = [format!("Node {id} {what}"), hits.to_owned(), next.to_owned()];
+    let texts = [format!("Node {id} {summary}"), impact.to_owned(), next.to_owned()];
     Some(new_finding(warning, &id.to_string(), warning == "certificate_expired", texts))
 }
 
@@ -322,10 +322,10 @@ mod tests {
 
     #[test]
     fn a_fault_is_listed_once_with_its_cause_although_each_node_words_it_differently() {
-        let report = |what: &str, is_hearsay| Finding {
+        let report = |summary: &str, is_hearsay| Finding {
             kind: "provider_down".into(),
             about: "5".into(),
-            what: what.into(),
+            what: summary.into(),
             is_hearsay,
             ..Finding::default()
         };

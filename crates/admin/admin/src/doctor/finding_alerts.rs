@@ -51,8 +51,8 @@ impl FindingTracker {
     fn update(&mut self, found: Vec<Finding>, now: Duration) -> Vec<(bool, Finding)> {
         for finding in found {
             // The message contains numbers that change, so the subject identifies the finding.
-            let place = (finding.kind.clone(), finding.about.clone());
-            let known = self.0.entry(place).or_insert_with(|| TrackedFinding {
+            let key = (finding.kind.clone(), finding.about.clone());
+            let known = self.0.entry(key).or_insert_with(|| TrackedFinding {
                 finding: finding.clone(),
                 first: now,
                 last: now,
@@ -63,35 +63,35 @@ impl FindingTracker {
             known.finding = Finding { since: std::mem::take(&mut known.finding.since), ..finding };
             known.last = now;
         }
-        let mut told = Vec::new();
-        for watched in self.0.values_mut().filter(|watched| watched.last == now) {
-            let is_critical = watched.finding.severity == "critical";
+        let mut alerts = Vec::new();
+        for tracked in self.0.values_mut().filter(|tracked| tracked.last == now) {
+            let is_critical = tracked.finding.severity == "critical";
             // A warning that becomes critical is sent again, as when a model's fallback fails too.
-            let is_new = if is_critical { !watched.is_told_as_critical } else { !watched.is_told };
-            let lasts = if is_critical { CRITICAL_DELAY } else { WARNING_DELAY };
-            if is_new && now - watched.first >= lasts {
-                watched.is_told = true;
-                watched.is_told_as_critical = is_critical;
-                told.push((false, watched.finding.clone()));
+            let is_new = if is_critical { !tracked.is_told_as_critical } else { !tracked.is_told };
+            let delay = if is_critical { CRITICAL_DELAY } else { WARNING_DELAY };
+            if is_new && now - tracked.first >= delay {
+                tracked.is_told = true;
+                tracked.is_told_as_critical = is_critical;
+                alerts.push((false, tracked.finding.clone()));
             }
         }
-        self.0.retain(|_, watched| {
-            let is_over = now - watched.last >= RESOLVED_AFTER;
-            if is_over && watched.is_told {
-                told.push((true, watched.finding.clone()));
+        self.0.retain(|_, tracked| {
+            let is_resolved = now - tracked.last >= RESOLVED_AFTER;
+            if is_resolved && tracked.is_told {
+                alerts.push((true, tracked.finding.clone()));
             }
-            !is_over
+            !is_resolved
         });
-        told
+        alerts
     }
 }
 
 /// Builds the webhook payload for a finding.
-fn alert(cluster: &str, is_over: bool, finding: &Finding) -> Value {
+fn alert(cluster: &str, is_resolved: bool, finding: &Finding) -> Value {
     let Finding { kind, severity, since, what, hits, next, about, .. } = finding;
     let id = Sha256::digest(format!("{cluster} {kind} {about} {since}"));
     json!({
-        "id": hex::encode(&id[..16]), "type": "finding", "state": if is_over { "over" } else { "began" }, "kind": kind,
+        "id": hex::encode(&id[..16]), "type": "finding", "state": if is_resolved { "over" } else { "began" }, "kind": kind,
         "severity": severity, "since": since, "what": what, "hits": hits, "next": next,
     })
 }
@@ -107,27 +107,27 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 }
 
 async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter) {
-    let mut watch = FindingTracker::default();
+    let mut tracker = FindingTracker::default();
     let mut waiting = VecDeque::new();
-    let mut beats_at = Duration::ZERO;
+    let mut heartbeat_at = Duration::ZERO;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let leads = leader.group().leadership().borrow().is_leader && app.board.is_confirmed();
-        if leads && webhook.has_heartbeat_url() && clock::boot() >= beats_at {
-            beats_at = clock::boot() + HEARTBEAT_INTERVAL;
+        let is_leader = leader.group().leadership().borrow().is_leader && app.board.is_confirmed();
+        if is_leader && webhook.has_heartbeat_url() && clock::boot() >= heartbeat_at {
+            heartbeat_at = clock::boot() + HEARTBEAT_INTERVAL;
             if let Err(cause) = webhook.send_heartbeat().await {
                 tracing::warn!(cause = cause.to_string(), "failed to send the heartbeat");
             }
         }
         // A follower leaves alerting to the leader.
-        let tells = webhook.has_alert_url() && (leads || !app.board.is_confirmed());
-        if !tells {
+        let should_alert = webhook.has_alert_url() && (is_leader || !app.board.is_confirmed());
+        if !should_alert {
             waiting.clear();
-            watch = FindingTracker::default();
+            tracker = FindingTracker::default();
             reporter.skip();
             continue;
         }
-        send_alerts(app, leader, webhook, &mut watch, &mut waiting).await;
+        send_alerts(app, leader, webhook, &mut tracker, &mut waiting).await;
         reporter.report(&if waiting.is_empty() { Ok(()) } else { Err("the webhook did not accept an alert") });
     }
 }
@@ -136,19 +136,19 @@ async fn send_alerts(
     app: &App,
     leader: &Leader,
     webhook: &Webhook,
-    watch: &mut FindingTracker,
+    tracker: &mut FindingTracker,
     waiting: &mut VecDeque<Value>,
 ) {
-    let (own, others, nodes) = tokio::join!(
+    let (local, others, nodes) = tokio::join!(
         local_findings(app),
         peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
-    let mut found = merge(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
+    let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
     found.extend(nodes);
     let cluster = leader.group().cluster_id().map(hex::encode).unwrap_or_default();
-    let told = watch.update(found, clock::boot());
-    waiting.extend(told.iter().map(|(is_over, finding)| alert(&cluster, *is_over, finding)));
+    let alerts = tracker.update(found, clock::boot());
+    waiting.extend(alerts.iter().map(|(is_resolved, finding)| alert(&cluster, *is_resolved, finding)));
     while let Some(alert) = waiting.front() {
         if let Err(cause) = webhook.send(alert).await {
             tracing::warn!(cause = cause.to_string(), %alert, "the webhook did not accept an alert; it will be retried");
@@ -167,33 +167,34 @@ mod tests {
     #[test]
     fn a_persistent_finding_is_sent_once_and_again_when_resolved() {
         let finding = |severity: &str| Finding { kind: "x".into(), severity: severity.into(), ..Finding::default() };
-        let mut watch = FindingTracker::default();
+        let mut tracker = FindingTracker::default();
         let at = Duration::from_secs;
-        let kinds = |told: Vec<(bool, Finding)>| told.into_iter().map(|(is_over, _)| is_over).collect::<Vec<_>>();
-        assert_eq!(kinds(watch.update(vec![finding("warning")], at(0))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.update(vec![finding("warning")], at(59))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.update(vec![finding("warning")], at(60))), [false]);
-        assert_eq!(kinds(watch.update(vec![finding("warning")], at(65))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.update(Vec::new(), at(94))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.update(Vec::new(), at(95))), [true]);
+        let kinds =
+            |alerts: Vec<(bool, Finding)>| alerts.into_iter().map(|(is_resolved, _)| is_resolved).collect::<Vec<_>>();
+        assert_eq!(kinds(tracker.update(vec![finding("warning")], at(0))), [] as [bool; 0]);
+        assert_eq!(kinds(tracker.update(vec![finding("warning")], at(59))), [] as [bool; 0]);
+        assert_eq!(kinds(tracker.update(vec![finding("warning")], at(60))), [false]);
+        assert_eq!(kinds(tracker.update(vec![finding("warning")], at(65))), [] as [bool; 0]);
+        assert_eq!(kinds(tracker.update(Vec::new(), at(94))), [] as [bool; 0]);
+        assert_eq!(kinds(tracker.update(Vec::new(), at(95))), [true]);
         // A short-lived finding is never sent, and a critical finding is sent early.
-        assert_eq!(kinds(watch.update(vec![finding("critical")], at(100))), [] as [bool; 0]);
-        assert_eq!(kinds(watch.update(Vec::new(), at(131))), [] as [bool; 0]);
-        watch.update(vec![finding("critical")], at(200));
-        assert_eq!(kinds(watch.update(vec![finding("critical")], at(215))), [false]);
+        assert_eq!(kinds(tracker.update(vec![finding("critical")], at(100))), [] as [bool; 0]);
+        assert_eq!(kinds(tracker.update(Vec::new(), at(131))), [] as [bool; 0]);
+        tracker.update(vec![finding("critical")], at(200));
+        assert_eq!(kinds(tracker.update(vec![finding("critical")], at(215))), [false]);
     }
 
     #[test]
     fn a_warning_that_becomes_critical_is_sent_again_and_every_message_has_the_same_id() {
-        let mut watch = FindingTracker::default();
+        let mut tracker = FindingTracker::default();
         let mut sent = Vec::new();
         let severities = ["warning", "warning", "critical", "warning", "critical", ""];
         for (minute, severity) in (0..).zip(severities) {
             let finding =
                 Finding { severity: severity.into(), since: format!("minute {minute}"), ..Finding::default() };
             let found = if severity.is_empty() { Vec::new() } else { vec![finding] };
-            let told = watch.update(found, Duration::from_secs(60 * minute));
-            sent.extend(told.iter().map(|(is_over, finding)| alert("cluster", *is_over, finding)));
+            let alerts = tracker.update(found, Duration::from_secs(60 * minute));
+            sent.extend(alerts.iter().map(|(is_resolved, finding)| alert("cluster", *is_resolved, finding)));
         }
         let states: Vec<_> = sent.iter().map(|alert| json!([alert["state"], alert["severity"]])).collect();
         assert_eq!(json!(states), json!([["began", "warning"], ["began", "critical"], ["over", "critical"]]));

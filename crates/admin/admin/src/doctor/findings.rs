@@ -35,11 +35,19 @@ const ROUND_TRIP_MS_MAX: u128 = 350;
 pub(crate) type KeyedFinding = (String, Finding);
 
 pub(crate) fn new_finding(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> KeyedFinding {
-    let [what, hits, next] = texts.map(|text| capitalize(&text));
+    let [summary, impact, next] = texts.map(|text| capitalize(&text));
     let severity = if is_critical { "critical" } else { "warning" }.to_owned();
     (
         about.to_owned(),
-        Finding { kind: kind.to_owned(), severity, what, hits, next, about: about.to_owned(), ..Finding::default() },
+        Finding {
+            kind: kind.to_owned(),
+            severity,
+            what: summary,
+            hits: impact,
+            next,
+            about: about.to_owned(),
+            ..Finding::default()
+        },
     )
 }
 
@@ -56,14 +64,14 @@ pub(crate) fn describe_scope(scope: Scope, name: Option<&String>) -> String {
 
 /// Merges this node's findings with those that only other nodes report. A finding from a node that called the provider
 /// is preferred, because that node knows the cause of the failure.
-pub(crate) fn merge(own: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<Finding> {
-    let place = |(about, finding): &KeyedFinding| {
+pub(crate) fn merge(local: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<Finding> {
+    let key = |(about, finding): &KeyedFinding| {
         let about = if about.is_empty() { &finding.what } else { about };
         (finding.kind.clone(), about.clone())
     };
     let mut all: BTreeMap<(String, String), Finding> = BTreeMap::new();
-    for found in own.into_iter().chain(others) {
-        match all.entry(place(&found)) {
+    for found in local.into_iter().chain(others) {
+        match all.entry(key(&found)) {
             Entry::Vacant(free) => drop(free.insert(found.1)),
             Entry::Occupied(mut known) if known.get().is_hearsay && !found.1.is_hearsay => {
                 let since = known.get().since.clone().min(found.1.since.clone());
@@ -98,9 +106,9 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
     let node = node_subject(app);
     let text = |texts: [&str; 3]| texts.map(str::to_owned);
     if app.journal.has_failed() {
-        let what = format!("{node} cannot write its usage journal, because its disk is full or has failed");
+        let summary = format!("{node} cannot write its usage journal, because its disk is full or has failed");
         let texts = [
-            &*what,
+            &*summary,
             "This node rejects all requests",
             "Free up space on the disk that contains `data_dir` (check with `df -h`). The node will then resume \
              automatically, or be restarted by its supervisor",
@@ -109,9 +117,9 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
     } else if let Some((free, size)) = app.journal.disk()
         && free < size / 100 * app.low_disk_percent
     {
-        let what = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
+        let summary = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
         let texts = [
-            &what,
+            &summary,
             "None yet. If the disk fills up, the node will reject all requests",
             "Free up disk space (check with `df -h`)",
         ];
@@ -122,14 +130,14 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
     match app.board.health() {
         // A drained node still serves the requests that reach it.
         Health::NotReady(DRAINED_REASON) => {
-            let what = format!("{node} is not ready, because it is being drained");
+            let summary = format!("{node} is not ready, because it is being drained");
             let id = app.node.to_str().unwrap_or_default();
             let next = format!("Stop the node, or return it to service with `gateway cluster drain {id} --undo`");
-            let hits = "None. Load balancers send requests to the other nodes";
-            all.push(new_finding("not_ready", &node, false, text([&what, hits, &next])));
+            let impact = "None. Load balancers send requests to the other nodes";
+            all.push(new_finding("not_ready", &node, false, text([&summary, impact, &next])));
         }
         Health::NotReady(reason) => {
-            let what = format!("{node} is not ready: {reason}");
+            let summary = format!("{node} is not ready: {reason}");
             let next = match reason {
                 REMOVED_REASON => {
                     "Stop the node. To bring it back, empty its data directory and add it with a new ID (`gateway \
@@ -142,14 +150,14 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
                 "not_ready",
                 &node,
                 true,
-                text([&what, &format!("Requests sent to {node} are delayed or rejected"), next]),
+                text([&summary, &format!("Requests sent to {node} are delayed or rejected"), next]),
             ));
         }
         Health::Degraded(mode) => {
-            let what =
+            let summary =
                 format!("{node} cannot reach a majority of the cluster, and is running in degraded mode ({mode})");
-            let hits = format!("Requests sent to {node} are handled according to each model's `degraded_mode`");
-            all.push(new_finding("no_majority", &node, true, text([&what, &hits, next])));
+            let impact = format!("Requests sent to {node} are handled according to each model's `degraded_mode`");
+            all.push(new_finding("no_majority", &node, true, text([&summary, &impact, next])));
         }
         Health::Ready => {}
     }
@@ -158,14 +166,14 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
 
 /// Reports nodes that are too far away for reliable elections. Both nodes of a pair report the same finding.
 fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
-    let own: u64 = app.node.to_str().ok().and_then(|id| id.parse().ok()).unwrap_or_default();
+    let own_id: u64 = app.node.to_str().ok().and_then(|id| id.parse().ok()).unwrap_or_default();
     let finding = |(other, round_trip): (u64, Duration)| {
-        let pair = format!("nodes {} and {}", own.min(other), own.max(other));
+        let pair = format!("nodes {} and {}", own_id.min(other), own_id.max(other));
         let round_trip_ms = round_trip.as_millis();
-        let what = format!(
+        let summary = format!(
             "the round trip between {pair} takes {round_trip_ms} ms, more than half of `cluster.election_ms_min`"
         );
-        let hits = "If the leader fails, electing a new one may be slow or may not complete, which affects all \
+        let impact = "If the leader fails, electing a new one may be slow or may not complete, which affects all \
             requests"
             .to_owned();
         let next = if round_trip_ms <= ROUND_TRIP_MS_MAX {
@@ -176,15 +184,15 @@ fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
                  {ROUND_TRIP_MS_MAX} ms"
             )
         };
-        new_finding("nodes_far_apart", &pair, false, [what, hits, next])
+        new_finding("nodes_far_apart", &pair, false, [summary, impact, next])
     };
     app.board.nodes_too_far().into_iter().map(finding).collect()
 }
 
 /// Reports duplicate clusters and nodes. Each duplicate admits the full amount of every limit again.
 fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
-    let is_told = |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.began.elapsed() < INCIDENT_RETENTION;
-    let doubles = app.doubles.all().into_iter().filter(|(kind, _)| is_told(kind));
+    let is_reported = |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.began.elapsed() < INCIDENT_RETENTION;
+    let duplicates = app.doubles.all().into_iter().filter(|(kind, _)| is_reported(kind));
     let next = |kind: &str| match kind {
         DuplicateInstances::TWO_CLUSTERS => {
             "Stop one of the two clusters, or give it a separate database in `identity.database_url`"
@@ -197,12 +205,12 @@ fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
              Otherwise, stop this node, because a copied data directory cannot run as a separate node"
         }
     };
-    let finding = |(kind, what): (&'static str, String)| {
-        let hits =
+    let finding = |(kind, summary): (&'static str, String)| {
+        let impact =
             "Every limit, quota and budget can be used twice, because each instance enforces it separately".to_owned();
-        new_finding(kind, "", kind != DuplicateInstances::COPIED_DATA, [what, hits, next(kind).to_owned()])
+        new_finding(kind, "", kind != DuplicateInstances::COPIED_DATA, [summary, impact, next(kind).to_owned()])
     };
-    doubles.map(finding).collect()
+    duplicates.map(finding).collect()
 }
 
 /// The finding kind for a monthly report that was not delivered.
@@ -210,9 +218,9 @@ pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 
 /// Reports notices, which need an operator's attention although no component has failed.
 fn check_notices(app: &App) -> Vec<KeyedFinding> {
-    let finding = |(kind, what): (&'static str, String)| {
-        let pace_advice = burn_rate::advice(&what);
-        let (hits, next) = match kind {
+    let finding = |(kind, summary): (&'static str, String)| {
+        let pace_advice = burn_rate::advice(&summary);
+        let (impact, next) = match kind {
             config_drift::FINDING => (
                 "Requests for these models can get different results depending on the node that receives them",
                 "Make the files match, and each node will reload its file automatically. To define a model on all \
@@ -241,11 +249,16 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
                  model price set`",
             ),
         };
-        let about = what.clone();
-        new_finding(kind, &about, kind == database_check::TENANTS_MISSING, [what, hits.to_owned(), next.to_owned()])
+        let about = summary.clone();
+        new_finding(
+            kind,
+            &about,
+            kind == database_check::TENANTS_MISSING,
+            [summary, impact.to_owned(), next.to_owned()],
+        )
     };
     let all = app.notices().into_iter();
-    all.flat_map(|(kind, sentences)| sentences.into_iter().map(move |what| (kind, what))).map(finding).collect()
+    all.flat_map(|(kind, messages)| messages.into_iter().map(move |summary| (kind, summary))).map(finding).collect()
 }
 
 /// Reports past incidents that explain what clients observed.
@@ -253,9 +266,9 @@ fn check_incidents(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     let node = node_subject(app);
     if let Some((length, _)) = app.board.last_stall().filter(|(_, ago)| *ago < INCIDENT_RETENTION) {
-        let what = format!("{node} stalled for {} and has resumed", elapsed(length));
+        let summary = format!("{node} stalled for {} and has resumed", elapsed(length));
         let texts = [
-            &*what,
+            &*summary,
             "Requests that were running on this node during the stall were delayed or failed",
             "If the node was paused on purpose, no action is needed. Otherwise, check the machine's load and memory \
              (`uptime`, `dmesg`)",
@@ -264,12 +277,12 @@ fn check_incidents(app: &App) -> Vec<KeyedFinding> {
     }
     let tokens = app.journal.written_off_tokens();
     if tokens > 0 && app.began.elapsed() < INCIDENT_RETENTION {
-        let what = format!(
+        let summary = format!(
             "{node} lost the end of its usage journal, so {} charged to quotas cannot be matched to requests",
             plural(tokens, "token")
         );
         let texts = [
-            &*what,
+            &*summary,
             "Reports show these tokens with the status `lost` and without a key",
             "If the machine did not crash or restart, check the disk that contains `data_dir`",
         ];
@@ -298,16 +311,16 @@ fn check_stores(app: &App) -> Vec<KeyedFinding> {
         ];
         all.push(new_finding("database_down", "", true, texts.map(str::to_owned)));
     }
-    if let Some(why) = app.identity.redis_error() {
-        let what = format!("API keys cannot be cached in Redis: {why}");
-        let next = match why.contains("full") {
+    if let Some(cause) = app.identity.redis_error() {
+        let summary = format!("API keys cannot be cached in Redis: {cause}");
+        let next = match cause.contains("full") {
             true => {
                 "Check memory usage with `redis-cli info memory`. Raise `maxmemory`, or enable eviction with \
                  `maxmemory-policy allkeys-lru`"
             }
             false => "Start Redis, or correct `identity.redis_url`. Test the connection with `redis-cli ping`",
         };
-        let texts = [&*what, "API keys are looked up in the database instead, which is slightly slower", next];
+        let texts = [&*summary, "API keys are looked up in the database instead, which is slightly slower", next];
         all.push(new_finding("redis_down", "", false, texts.map(str::to_owned)));
     }
     all
@@ -315,20 +328,20 @@ fn check_stores(app: &App) -> Vec<KeyedFinding> {
 
 fn check_requests(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
-    // Without a majority, requests wait for the cluster and not for a model's capacity. `of_node` reports that.
+    // Without a majority, requests wait for the cluster and not for a model's capacity. `check_node` reports that.
     if app.board.is_confirmed() {
         all.extend(app.board.queues().iter().find_map(|queue| check_queue(app, queue)));
     }
-    let refused = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let rejected = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
     let mut by_limit: BTreeMap<Scope, u64> = BTreeMap::new();
-    for (count, refused) in &refused {
-        if let Some(scope) = refused.limit_of {
+    for (count, rejected) in &rejected {
+        if let Some(scope) = rejected.limit_of {
             *by_limit.entry(scope).or_default() += count;
         }
     }
-    for (count, refused) in refused {
-        let count = refused.limit_of.map_or(count, |scope| by_limit[&scope]);
-        all.extend(check_rejections(count, &refused));
+    for (count, rejected) in rejected {
+        let count = rejected.limit_of.map_or(count, |scope| by_limit[&scope]);
+        all.extend(check_rejections(count, &rejected));
     }
     all
 }
@@ -351,7 +364,7 @@ fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
     let fullest = fullest.max_by_key(|(part, ..)| *part);
     let has_replicas =
         app.replicas.with_state(|state| state.replica_set(model).is_some_and(|set| set.wanted > 0)) == Some(true);
-    let (which, next) = match fullest {
+    let (cause, next) = match fullest {
         _ if has_replicas && fullest.is_none_or(|(part, ..)| part < SATURATED_PERMILLE) => (
             "all of its replicas are at capacity".to_owned(),
             format!("Run `gateway model replica list {}` to see how many replicas are needed", shell_quote(model)),
@@ -375,17 +388,17 @@ fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
             format!("Run `gateway model explain {}` to see which targets are available", shell_quote(model)),
         ),
     };
-    let what = format!("Model \"{model}\" has {} in its queue: {which}", plural(*waiting, "request"));
+    let summary = format!("Model \"{model}\" has {} in its queue: {cause}", plural(*waiting, "request"));
     let holder = app.running.busiest().into_iter().find(|(of, ..)| of == model);
     let of = holder.as_ref().map(|(_, id, _)| Scope { kind: ScopeKind::Key, id: *id });
-    let hits = match &holder {
+    let impact = match &holder {
         Some((.., calls)) => {
             format!("Requests for model \"{model}\" are delayed. The heaviest user is {{}} (running requests: {calls})")
         }
         None => format!("Requests for model \"{model}\" are delayed, and are rejected if they time out in the queue"),
     };
     let next = format!("{next}. Run `gateway top` to see who is using the capacity");
-    let (about, finding) = new_finding("capacity_full", model, false, [what, hits, next]);
+    let (about, finding) = new_finding("capacity_full", model, false, [summary, impact, next]);
     Some((about, Finding { of, ..finding }))
 }
 
@@ -410,13 +423,13 @@ fn limit_next_step(code: &str) -> &'static str {
 }
 
 /// Reports a tenant that has reached a limit, or a client in a retry loop.
-fn check_rejections(count: u64, refused: &RejectedRequest) -> Option<KeyedFinding> {
-    let RejectedRequest { reason, status, key, limit_of, client, .. } = refused;
+fn check_rejections(count: u64, rejected: &RejectedRequest) -> Option<KeyedFinding> {
+    let RejectedRequest { reason, status, key, limit_of, client, .. } = rejected;
     if let Some(scope) = limit_of {
-        let what = format!("{{}} has reached {} ({reason})", limit_kind(reason));
-        let hits = format!("{} rejected in the last minute", plural(count, "request"));
+        let summary = format!("{{}} has reached {} ({reason})", limit_kind(reason));
+        let impact = format!("{} rejected in the last minute", plural(count, "request"));
         let next = limit_next_step(reason).to_owned();
-        let (about, finding) = new_finding("limit_reached", &format::scope(*scope), false, [what, hits, next]);
+        let (about, finding) = new_finding("limit_reached", &format::scope(*scope), false, [summary, impact, next]);
         return Some((about, Finding { of: Some(*scope), ..finding }));
     }
     // A client that is rejected because a model is at capacity is not at fault.
@@ -425,14 +438,14 @@ fn check_rejections(count: u64, refused: &RejectedRequest) -> Option<KeyedFindin
     }
     let next = "Run `gateway rejections` to see the requests and their error messages, then ask the client's owner to \
         fix them";
-    let (about, who) = match (key, client) {
+    let (about, caller) = match (key, client) {
         (Some((id, _)), _) => (format::scope(Scope { kind: ScopeKind::Key, id: *id }), "{}".to_owned()),
         (None, Some(client)) => (client.to_string(), format!("a client at {client}")),
         (None, None) => return None,
     };
-    let what = format!("{who} keeps sending requests that are rejected with status {status} ({reason})");
-    let hits = format!("{} rejected in the last minute", plural(count, "request"));
-    let (about, finding) = new_finding("client_loops", &about, false, [what, hits, next.to_owned()]);
-    let of = key.as_ref().map(|(id, _)| Scope { kind: ScopeKind::Key, id: *id });
-    Some((about, Finding { of, ..finding }))
+    let summary = format!("{caller} keeps sending requests that are rejected with status {status} ({reason})");
+    let impact = format!("{} rejected in the last minute", plural(count, "request"));
+    let (about, finding) = new_finding("client_loops", &about, false, [summary, impact, next.to_owned()]);
+    let key_scope = key.as_ref().map(|(id, _)| Scope { kind: ScopeKind::Key, id: *id });
+    Some((about, Finding { of: key_scope, ..finding }))
 }

@@ -47,10 +47,10 @@ impl Provider<'_> {
         {
             return Some(self.failure_finding(&cause, pools[0], &impact(&pools)));
         }
-        if let Some(((lasts, waiting), pools)) =
+        if let Some(((duration, waiting), pools)) =
             self.affected_models(|target| target.responsiveness.recent_stall(availability.now))
         {
-            return Some(self.stall_finding(lasts, waiting, &impact(&pools)));
+            return Some(self.stall_finding(duration, waiting, &impact(&pools)));
         }
         let (times, pools) = self.affected_models(|target| target.responsiveness.slowdown())?;
         // Opening the circuit breaker would affect every model of the provider.
@@ -68,12 +68,12 @@ impl Provider<'_> {
         let name = self.name;
         let circuit = circuits::for_target(&app.routing_policy.circuits, name);
         if circuit.by_hand {
-            let what = format!("Target \"{name}\" is unavailable, because an operator opened its circuit breaker");
+            let summary = format!("Target \"{name}\" is unavailable, because an operator opened its circuit breaker");
             let next = format!(
                 "Run `gateway model circuit close {}` to resume traffic. `gateway audit` shows who opened it, and when",
                 shell_quote(name)
             );
-            return new_finding("provider_down", name, impact.is_outage(), [what, impact.to_string(), next]);
+            return new_finding("provider_down", name, impact.is_outage(), [summary, impact.to_string(), next]);
         }
         let is_probe_due = circuit.probe_in_ms == Some(0);
         let state = if is_probe_due {
@@ -83,7 +83,7 @@ impl Provider<'_> {
         };
         let recorded = self.affected_models(|target| target.faults.last_message());
         let is_hearsay = recorded.is_none();
-        let [what, next] = if let Some((cause, pools)) = recorded {
+        let [summary, next] = if let Some((cause, pools)) = recorded {
             [format!("{state}. Last error: {cause}"), self.failure_advice(&cause, pools[0])]
         } else {
             // The circuit breaker is replicated and survives a restart, but the cause is in the memory of the node that saw it.
@@ -95,18 +95,18 @@ impl Provider<'_> {
             ]
         };
         let is_critical = impact.is_outage() && !is_probe_due;
-        let (about, finding) = new_finding("provider_down", name, is_critical, [what, impact.to_string(), next]);
+        let (about, finding) = new_finding("provider_down", name, is_critical, [summary, impact.to_string(), next]);
         (about, Finding { is_hearsay, ..finding })
     }
 
     fn failure_finding(&self, cause: &str, pool: &Pool, impact: &Impact) -> KeyedFinding {
-        let what = format!("All recent requests to target \"{}\" failed. Last error: {cause}", self.name);
-        let hits = if impact.is_outage() {
+        let summary = format!("All recent requests to target \"{}\" failed. Last error: {cause}", self.name);
+        let impact_text = if impact.is_outage() {
             impact.to_string()
         } else {
             format!("Requests that are sent to this target first are delayed by a retry. On retry, {impact}")
         };
-        new_finding("provider_down", self.name, false, [what, hits, self.failure_advice(cause, pool)])
+        new_finding("provider_down", self.name, false, [summary, impact_text, self.failure_advice(cause, pool)])
     }
 
     fn failure_advice(&self, cause: &str, pool: &Pool) -> String {
@@ -129,13 +129,13 @@ impl Provider<'_> {
         }
     }
 
-    fn stall_finding(&self, lasts: Duration, waiting: u32, impact: &Impact) -> KeyedFinding {
+    fn stall_finding(&self, duration: Duration, waiting: u32, impact: &Impact) -> KeyedFinding {
         let name = self.name;
-        let what = format!(
+        let summary = format!(
             "Target \"{name}\" accepts requests but has not responded for {} (requests waiting: {waiting})",
-            elapsed(lasts)
+            elapsed(duration)
         );
-        let [hits, next] = if impact.is_outage() {
+        let [impact_text, next] = if impact.is_outage() {
             [impact.to_string(), self.outage_advice()]
         } else {
             [
@@ -146,14 +146,14 @@ impl Provider<'_> {
                 ),
             ]
         };
-        new_finding("provider_silent", name, impact.is_outage(), [what, hits, next])
+        new_finding("provider_silent", name, impact.is_outage(), [summary, impact_text, next])
     }
 
-    fn latency_finding(&self, [lately, usual]: [Duration; 2], pool: &Pool, impact: &Impact) -> KeyedFinding {
+    fn latency_finding(&self, [recent, usual]: [Duration; 2], pool: &Pool, impact: &Impact) -> KeyedFinding {
         let name = self.name;
-        let what = format!(
+        let summary = format!(
             "Target \"{name}\" takes {} to start responding, compared with its usual {}",
-            elapsed(lately),
+            elapsed(recent),
             elapsed(usual)
         );
         let next = if impact.is_outage() {
@@ -169,7 +169,7 @@ impl Provider<'_> {
             "provider_slow",
             name,
             false,
-            [what, format!("Requests for model \"{}\" are slower than usual", pool.label), next],
+            [summary, format!("Requests for model \"{}\" are slower than usual", pool.label), next],
         )
     }
 

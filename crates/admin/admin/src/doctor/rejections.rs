@@ -68,11 +68,11 @@ pub(crate) fn collect_cluster<'a>(
 ) -> BoxFuture<'a, RejectionList> {
     Box::pin(async move {
         let call = RejectionsCall { filter_json: serde_json::to_string(filter).unwrap_or_default() };
-        let own = (leader.group().identity().node_id, Some(collect_local(app, filter).await));
+        let local = (leader.group().identity().node_id, Some(collect_local(app, filter).await));
         let others = peers::query_all(leader, call, PEER_TIMEOUT).await;
         let mut all = Vec::new();
         let mut silent_nodes = Vec::new();
-        for (node, rejections) in others.into_iter().chain([own]) {
+        for (node, rejections) in others.into_iter().chain([local]) {
             silent_nodes.extend(rejections.is_none().then_some(node));
             all.extend(rejections.into_iter().flatten().map(|rejection| Rejection { node: Some(node), ..rejection }));
         }

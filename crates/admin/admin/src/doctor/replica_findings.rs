@@ -24,7 +24,7 @@ pub(crate) fn check_replicas(app: &App) -> Vec<KeyedFinding> {
 
 fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<KeyedFinding> {
     let Faults { model, has_ready_replica, all } = faults;
-    let (is_outage, hits) = match app.pools.all().into_iter().find(|pool| *pool.label == *model) {
+    let (is_outage, impact_text) = match app.pools.all().into_iter().find(|pool| *pool.label == *model) {
         _ if has_ready_replica => (false, format!("Requests for model \"{model}\" go to the replicas that are ready")),
         Some(pool) if !pool.fallback.is_empty() => {
             let impact = availability.impact(&[&pool], None);
@@ -38,7 +38,7 @@ fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<K
         shell_quote(&model)
     );
     all.into_iter()
-        .map(|(kind, what)| new_finding(kind, &model, is_outage, [what, hits.clone(), next.clone()]))
+        .map(|(kind, summary)| new_finding(kind, &model, is_outage, [summary, impact_text.clone(), next.clone()]))
         .collect()
 }
 
@@ -46,11 +46,11 @@ fn faults(model: &str, set: &ReplicaSet) -> Option<Faults> {
     let failing: Vec<_> = set.rows.values().filter(|row| row.status == ReplicaStatus::Failing).collect();
     let down = failing.first().map(|row| {
         let address = &row.address;
-        let why = row.problem.as_deref().unwrap_or_default();
+        let problem = row.problem.as_deref().unwrap_or_default();
         (
             "replica_down",
             format!(
-                "Model \"{model}\" has {}. Error from {address}: {why}",
+                "Model \"{model}\" has {}. Error from {address}: {problem}",
                 base::format::plural(failing.len() as u64, "unhealthy replica")
             ),
         )
@@ -58,7 +58,7 @@ fn faults(model: &str, set: &ReplicaSet) -> Option<Faults> {
     let unknown = set
         .problem
         .as_ref()
-        .map(|why| ("replicas_unknown", format!("Replica discovery failed for model \"{model}\": {why}")));
+        .map(|problem| ("replicas_unknown", format!("Replica discovery failed for model \"{model}\": {problem}")));
     let all: Vec<_> = down.into_iter().chain(unknown).collect();
     (!all.is_empty()).then(|| Faults { model: model.to_owned(), has_ready_replica: set.ready().next().is_some(), all })
 }

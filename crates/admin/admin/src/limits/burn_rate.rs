@@ -54,9 +54,9 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
         |(app, quotas)| {
             Box::pin(async move {
                 let is_leader = quotas.leader.group().leadership().borrow().is_leader;
-                let told = if is_leader { forecast_overruns(app, quotas).await } else { Vec::new() };
-                if !told.is_empty() || app.notices().contains_key(FINDING) {
-                    app.set_notices(FINDING, told);
+                let warnings = if is_leader { forecast_overruns(app, quotas).await } else { Vec::new() };
+                if !warnings.is_empty() || app.notices().contains_key(FINDING) {
+                    app.set_notices(FINDING, warnings);
                 }
                 Ok(())
             })
@@ -91,11 +91,11 @@ async fn forecast_overruns(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     let all = quotas.list(Some(before), TEAMS_MAX);
     let mut found: Vec<(Scope, QuotaUse, u64)> = Vec::new();
     for (scope, uses) in all.into_iter().filter(|(scope, _)| scope.kind == ScopeKind::Team) {
-        let of_money = uses.into_iter().filter(|quota| {
+        let budgets = uses.into_iter().filter(|quota| {
             quota.kind.is_budget() && matches!(quota.kind.window(), QuotaWindow::Week | QuotaWindow::Month)
         });
         // A budget that runs out less than a day early is not worth a warning.
-        let early = of_money.filter_map(|quota| {
+        let early = budgets.filter_map(|quota| {
             let spent_us = exhausted_in_us(&quota, now)?;
             (spent_us + DAY_US < quota.resets_in_us?).then_some((scope, quota, spent_us))
         });
@@ -105,7 +105,7 @@ async fn forecast_overruns(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     found.truncate(LISTED_MAX);
     let names = app.identity.names(&found.iter().map(|(scope, ..)| *scope).collect::<Vec<_>>()).await;
     // The ledger still has the usage of per-model quotas that were deleted.
-    let told = found.iter().filter(|(scope, ..)| !scope.is_per_model() || names.contains_key(scope)).map(
+    let reported = found.iter().filter(|(scope, ..)| !scope.is_per_model() || names.contains_key(scope)).map(
         |(scope, quota, spent_us)| {
             let name = names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id));
             // Report only the date, so that the warning does not change with every check.
@@ -117,7 +117,7 @@ async fn forecast_overruns(app: &App, quotas: &QuotaLedger) -> Vec<String> {
             }
         },
     );
-    told.collect()
+    reported.collect()
 }
 
 #[cfg(test)]

@@ -89,9 +89,9 @@ impl Capacity {
     /// Starts the circuit breakers for upstream targets.
     pub fn circuits(&self, config: &gateway_config::Circuit) -> Circuits {
         let shared = self.shared.clone();
-        let life = Box::new(move || Some(shared.incarnation()).filter(|incarnation| incarnation.0 > 0));
+        let current_incarnation = Box::new(move || Some(shared.incarnation()).filter(|incarnation| incarnation.0 > 0));
         let limits = CircuitLimits { failures: config.failures, open_us: config.open_ms.saturating_mul(1_000) };
-        Circuits::start(self.leader.clone(), self.node, life, limits)
+        Circuits::start(self.leader.clone(), self.node, current_incarnation, limits)
     }
 
     /// Starts the store of responses for idempotency keys.
@@ -120,7 +120,7 @@ impl Capacity {
     }
 
     /// Builds the operator's view of a pool. Capacity that nodes have leased but not spent counts as available.
-    fn pool_view(&self, pool: &LedgerPool, held: HeldCapacity) -> ModelLimits {
+    fn pool_view(&self, pool: &LedgerPool, leased: HeldCapacity) -> ModelLimits {
         let context = self.seeds.get(&pool.name).and_then(|seed| seed.context);
         let declared = |limits: &PoolLimits, mode| {
             ModelLimitValues::from(PoolChange { context, ..PoolChange::from_limits(limits, Some(mode)) })
@@ -128,11 +128,11 @@ impl Capacity {
         let (share, waited_for) = self.leader.with_state(|state| state.share(pool.id, self.node));
         let share = share.filter(|_| waited_for.is_none());
         let mode = pool.mode.unwrap_or_default();
-        let (own, set_by) = self.leader.with_state(|state| {
+        let (base, set_by) = self.leader.with_state(|state| {
             let rules = state.time_rules();
             (base_limits(rules, &pool.name, pool.limits), limit_origins(rules, &pool.name, pool.limits))
         });
-        let in_file = self.seeds.file_entry(&pool.name).filter(|seed| seed.limits != own || seed.mode != mode);
+        let in_file = self.seeds.file_entry(&pool.name).filter(|seed| seed.limits != base || seed.mode != mode);
         let provider = pool.provider;
         let now = self.leader.stamp();
         ModelLimits {
@@ -140,9 +140,9 @@ impl Capacity {
             version: pool.version,
             limits: declared(&pool.limits, mode),
             usage: ModelLimitUsage {
-                tokens_level: pool.tokens.map(|bucket| (bucket.level + held.unspent[0]).min(bucket.limit.burst)),
-                requests_level: pool.requests.map(|bucket| (bucket.level + held.unspent[1]).min(bucket.limit.burst)),
-                in_flight: held.in_use,
+                tokens_level: pool.tokens.map(|bucket| (bucket.level + leased.unspent[0]).min(bucket.limit.burst)),
+                requests_level: pool.requests.map(|bucket| (bucket.level + leased.unspent[1]).min(bucket.limit.burst)),
+                in_flight: leased.in_use,
                 waiting: self.shared.queued_for_pool(pool.id),
             },
             own_share: share.map(|share| PoolChange::from_limits(&share, None).into()),
@@ -176,13 +176,13 @@ impl Capacity {
     /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
     pub(crate) async fn list_local_pools(&self) -> Vec<ModelLimits> {
         self.cluster_use.refresh().await;
-        let held = self.cluster_use.total_leases();
-        let of = |pool: &LedgerPool| held.get(&pool.id).copied().unwrap_or_default();
+        let leases = self.cluster_use.total_leases();
+        let leased_for = |pool: &LedgerPool| leases.get(&pool.id).copied().unwrap_or_default();
         // The pool of a removed model is hidden once it has no limits and no running requests.
         let is_known = |pool: &&LedgerPool| {
-            !self.seeds.is_orphaned(&pool.name) || pool.limits != PoolLimits::default() || of(pool).in_use > 0
+            !self.seeds.is_orphaned(&pool.name) || pool.limits != PoolLimits::default() || leased_for(pool).in_use > 0
         };
-        self.all_pools().iter().filter(is_known).map(|pool| self.pool_view(pool, of(pool))).collect()
+        self.all_pools().iter().filter(is_known).map(|pool| self.pool_view(pool, leased_for(pool))).collect()
     }
 
     /// Waits until this node's copy of the ledger has caught up with the cluster.
@@ -285,12 +285,12 @@ impl Capacity {
 impl LimitStatus for Capacity {
     fn rates(&self, pool: &str, tenants: &Tenants) -> Rates {
         let stamp = self.leader.stamp();
-        let (pool, of_tenants) = self.leader.with_state(|state| {
-            let of_tenants = tenants.iter().map(|limits| (limits, state.tenant_view(limits.scope, stamp)));
-            (state.pool(pool, stamp), of_tenants.collect::<Vec<_>>())
+        let (pool, tenant_views) = self.leader.with_state(|state| {
+            let tenant_views = tenants.iter().map(|limits| (limits, state.tenant_view(limits.scope, stamp)));
+            (state.pool(pool, stamp), tenant_views.collect::<Vec<_>>())
         });
         let Some(pool) = pool else { return Rates::default() };
-        let (held, of_caller) = {
+        let (held, caller_holdings) = {
             let state = self.shared.lock();
             (state.holder.pool_holdings(pool.id), state.holder.caller_holdings(tenants))
         };
@@ -299,13 +299,13 @@ impl LimitStatus for Capacity {
             requests: pool.requests.map(|bucket| gauge(bucket, requests)),
             tokens: pool.tokens.map(|bucket| gauge(bucket, tokens)),
         };
-        for (limits, view) in of_tenants {
+        for (limits, view) in tenant_views {
             let full = |limit| BucketView { limit, level: limit.burst, outstanding: 0, debt: 0 };
             let bucket = |kept: Option<BucketView>, limit: Option<_>| kept.or_else(|| limit.map(full));
             let requests = bucket(view.as_ref().and_then(|view| view.requests), limits.requests);
             let tokens = bucket(view.as_ref().and_then(|view| view.tokens), limits.tokens);
-            rates.requests = tightest(rates.requests, requests.map(|bucket| gauge(bucket, of_caller.1)));
-            rates.tokens = tightest(rates.tokens, tokens.map(|bucket| gauge(bucket, of_caller.0)));
+            rates.requests = tightest(rates.requests, requests.map(|bucket| gauge(bucket, caller_holdings.1)));
+            rates.tokens = tightest(rates.tokens, tokens.map(|bucket| gauge(bucket, caller_holdings.0)));
         }
         rates
     }
@@ -315,9 +315,9 @@ impl LimitStatus for Capacity {
     }
 
     fn pools(&self) -> Vec<PoolGauge> {
-        let held = self.cluster_use.total_leases();
+        let leases = self.cluster_use.total_leases();
         let gauge = |pool: LedgerPool| {
-            let used = pool_use(&pool, held.get(&pool.id).copied().unwrap_or_default());
+            let used = pool_use(&pool, leases.get(&pool.id).copied().unwrap_or_default());
             PoolGauge {
                 pool: pool.name.to_string(),
                 limits: pool.limits,

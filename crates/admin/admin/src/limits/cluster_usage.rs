@@ -66,33 +66,33 @@ impl ClusterUsage {
 
     /// Queries the other nodes, unless their last responses are still fresh.
     pub(crate) async fn refresh(&self) {
-        let mut asked = self.asked.lock().await;
-        if asked.is_some_and(|at| clock::boot() < at + CACHE_TTL) {
+        let mut last_query = self.asked.lock().await;
+        if last_query.is_some_and(|at| clock::boot() < at + CACHE_TTL) {
             return;
         }
         let mut all = LeasesByPool::new();
         for (id, rows) in peers::query_all(&self.leader, LeasedCapacityCall, PEER_TIMEOUT).await {
             // Older builds do not support this request.
-            let held = rows.and_then(|rows| decode(&rows)).unwrap_or_else(|| self.estimate_leases(id));
-            add(&mut all, &held);
+            let leases = rows.and_then(|rows| decode(&rows)).unwrap_or_else(|| self.estimate_leases(id));
+            add(&mut all, &leases);
         }
         *self.others.lock() = Arc::new(all);
-        *asked = Some(clock::boot());
+        *last_query = Some(clock::boot());
     }
 
     /// Estimates an unresponsive node's capacity from the ledger. All its permits may be in use, and its unspent units
     /// count as lost.
     fn estimate_leases(&self, node: u64) -> LeasesByPool {
-        let mut held = LeasesByPool::new();
+        let mut leases = LeasesByPool::new();
         let mut last = None;
         loop {
             let stamp = self.leader.stamp();
             let read = |state: &ledger::state::State| state.pools_after(last, READ_BATCH_SIZE, stamp, node_id(node));
             let portion = self.leader.with_state(read);
-            let Some((end, _)) = portion.last() else { return held };
+            let Some((end, _)) = portion.last() else { return leases };
             last = Some(end.id);
             let leased = portion.iter().filter(|(_, permits)| *permits > 0);
-            held.extend(
+            leases.extend(
                 leased.map(|(pool, permits)| (pool.id, HeldCapacity { in_use: *permits, ..HeldCapacity::default() })),
             );
         }
@@ -109,21 +109,21 @@ fn node_id(id: u64) -> ledger::model::NodeId {
 }
 
 fn add(all: &mut LeasesByPool, more: &LeasesByPool) {
-    for (&id, held) in more {
+    for (&id, leased) in more {
         let known = all.entry(id).or_default();
-        *known = known.plus(*held);
+        *known = known.plus(*leased);
     }
 }
 
 /// Computes a pool's usage, given the capacity that the nodes hold.
-pub(crate) fn pool_use(pool: &PoolView, held: HeldCapacity) -> PoolUse {
+pub(crate) fn pool_use(pool: &PoolView, leased: HeldCapacity) -> PoolUse {
     let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
     let used = |kind: usize, bucket: BucketView| {
-        bucket.limit.burst.saturating_sub(bucket.level + held.unspent[kind]) + held.of_share[kind]
+        bucket.limit.burst.saturating_sub(bucket.level + leased.unspent[kind]) + leased.of_share[kind]
     };
     PoolUse {
         rates: std::array::from_fn(|kind| buckets[kind].map(|bucket| used(kind, bucket))),
-        in_flight: held.in_use,
+        in_flight: leased.in_use,
     }
 }
 

@@ -58,8 +58,8 @@ impl QuotaLedger {
         let today = self.calendar.windows(now).day;
         let page = self.leader.with_state(|state| state.quotas_after(after, PAGE_SIZE));
         let last = page.last().filter(|_| page.len() == PAGE_SIZE).map(|(scope, _)| *scope);
-        let of_keys = page.iter().filter(|(scope, _)| scope.kind == ScopeKind::Key);
-        let all = of_keys.filter_map(|(scope, quotas)| {
+        let key_tenants = page.iter().filter(|(scope, _)| scope.kind == ScopeKind::Key);
+        let all = key_tenants.filter_map(|(scope, quotas)| {
             // For a moment after midnight, the ledger still has the previous day's window.
             let quota = quotas.iter().find(|quota| quota.kind == QuotaWindow::Day.tokens())?;
             let left = self

@@ -144,8 +144,8 @@ impl PoolChange {
 
 /// Returns a per-minute limit that can be used in a single burst, which is how providers count. Keeps `now` if no value
 /// is given.
-fn per_minute_bucket(now: Option<BucketLimit>, asked: Option<u64>) -> Option<BucketLimit> {
-    match asked {
+fn per_minute_bucket(now: Option<BucketLimit>, requested: Option<u64>) -> Option<BucketLimit> {
+    match requested {
         None => now,
         Some(0) => None,
         Some(units) => Some(BucketLimit { rate: Rate::per_min(units), burst: units }),

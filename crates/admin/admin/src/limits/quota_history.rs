@@ -54,13 +54,13 @@ pub(crate) async fn totals_between(
     time: Range<u64>,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, StoreError> {
-    let of = |step_us: u64| {
+    let read_totals = |step_us: u64| {
         let [from, to] =
             [time.start, time.end].map(|at| Bound::at(if at == u64::MAX { at } else { at / step_us * step_us }));
         usage_report(database, by, only, Period { from, to }, calendar)
     };
-    let rows = match of(1).await {
-        Err(SummaryError::OnlySum) => of(QUARTER_HOUR_US).await,
+    let rows = match read_totals(1).await {
+        Err(SummaryError::OnlySum) => read_totals(QUARTER_HOUR_US).await,
         rows => rows,
     };
     let rows = rows.map(|rows| rows.into_iter().filter(|row| row.sum.has_usage()).collect());
@@ -80,9 +80,9 @@ mod tests {
         let us = |time: &str| u64::try_from(time.parse::<jiff::Timestamp>().unwrap().as_microsecond()).unwrap();
         let berlin = Calendar::for_zone("Europe/Berlin").unwrap();
         let now = us("2026-12-24T13:10:00Z");
-        let begins = [Hour, Day, Week, Month, Total].map(|window| window_start_us(&berlin, None, window.budget(), now));
+        let starts = [Hour, Day, Week, Month, Total].map(|window| window_start_us(&berlin, None, window.budget(), now));
         let expected = ["12-24T13", "12-23T23", "12-20T23", "11-30T23"].map(|at| us(&format!("2026-{at}:00:00Z")));
-        assert_eq!((&begins[..4], begins[4]), (&expected[..], 0));
+        assert_eq!((&starts[..4], starts[4]), (&expected[..], 0));
         let kathmandu = Some(LocalClock { ahead: 23, since: 0 });
         assert_eq!(window_start_us(&berlin, kathmandu, Day.tokens(), now), us("2026-12-23T18:15:00Z"));
     }

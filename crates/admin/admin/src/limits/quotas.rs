@@ -32,8 +32,8 @@ pub(crate) struct QuotaUse {
 impl QuotaUse {
     /// Returns whether at least `percent` percent of the quota is used or reserved.
     pub(crate) fn is_near_limit(&self, percent: u64) -> bool {
-        let taken = u128::from(self.used) + u128::from(self.pending);
-        self.most > 0 && taken * 100 >= u128::from(self.most) * u128::from(percent)
+        let committed = u128::from(self.used) + u128::from(self.pending);
+        self.most > 0 && committed * 100 >= u128::from(self.most) * u128::from(percent)
     }
 }
 
@@ -127,9 +127,9 @@ impl QuotaLedger {
         self.leader.with_state(|state| state.quota_totals())
     }
 
-    /// Returns up to `most` tenants with known quota usage, in order, starting after `after`.
-    pub(crate) fn list(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaUse>)> {
-        let page = self.leader.with_state(|state| state.quotas_after(after, most));
+    /// Returns up to `count_max` tenants with known quota usage, in order, starting after `after`.
+    pub(crate) fn list(&self, after: Option<Scope>, count_max: usize) -> Vec<(Scope, Vec<QuotaUse>)> {
+        let page = self.leader.with_state(|state| state.quotas_after(after, count_max));
         page.iter()
             .map(|(scope, quotas)| (*scope, quotas.iter().map(|quota| self.usage_view(quota)).collect()))
             .collect()

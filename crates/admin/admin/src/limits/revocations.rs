@@ -36,9 +36,13 @@ impl KeyLedger {
     /// Permanently revokes credentials on every node. `expires_wall_us` is the key's own expiry time.
     ///
     /// Returns once the revocation is in effect on this node. Other nodes enforce it as soon as they receive it.
-    pub(crate) async fn revoke(&self, what: Vec<Credential>, expires_wall_us: Option<u64>) -> Result<(), AdminError> {
+    pub(crate) async fn revoke(
+        &self,
+        credentials: Vec<Credential>,
+        expires_wall_us: Option<u64>,
+    ) -> Result<(), AdminError> {
         let until_day = expires_wall_us.map_or(u64::MAX, |at| at / DAY_US + RETENTION_DAYS);
-        self.revoke_until(what, until_day).await
+        self.revoke_until(credentials, until_day).await
     }
 
     /// Revokes the secrets of a sign-in. The cluster keeps them only until shortly after they expire, because users sign out often.
@@ -47,8 +51,8 @@ impl KeyLedger {
         self.revoke_until(secrets, expires_wall_us / DAY_US + 2).await
     }
 
-    async fn revoke_until(&self, what: Vec<Credential>, until_day: u64) -> Result<(), AdminError> {
-        let ops = what.iter().map(|&credential| Op::Revoke { credential, until_day }).collect();
+    async fn revoke_until(&self, credentials: Vec<Credential>, until_day: u64) -> Result<(), AdminError> {
+        let ops = credentials.iter().map(|&credential| Op::Revoke { credential, until_day }).collect();
         self.propose(ops).await.map_err(|error| match error {
             ProposeError::NotLeader { .. } | ProposeError::Stopped(_) => {
                 AdminError::Unavailable("the ledger".to_owned())
@@ -59,7 +63,7 @@ impl KeyLedger {
         })?;
         let mut ahead = self.ahead.lock();
         ahead.retain(|credential| !self.has_applied(credential));
-        ahead.extend(what);
+        ahead.extend(credentials);
         Ok(())
     }
 
@@ -127,7 +131,7 @@ impl KeyLedger {
 impl LedgerView for KeyLedger {
     fn is_revoked(&self, hash: &[u8; 32], scopes: &[Scope]) -> bool {
         let is_ahead = |credential: &Credential| match credential {
-            Credential::Hash(own) => own == hash,
+            Credential::Hash(revoked_hash) => revoked_hash == hash,
             Credential::Scope(scope) => scopes.contains(scope),
         };
         self.leader

@@ -26,10 +26,10 @@ impl SessionLedger {
         }
     }
 
-    /// Returns up to `most` sessions in order, starting after `after`. If `key` is given, only that key's sessions are
-    /// returned.
-    pub(crate) fn list(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
-        self.0.with_state(|state| state.sessions_after(key, after, most))
+    /// Returns up to `count_max` sessions in order, starting after `after`. If `key` is given, only that key's
+    /// sessions are returned.
+    pub(crate) fn list(&self, key: Option<[u8; 16]>, after: Option<Scope>, count_max: usize) -> Vec<SessionView> {
+        self.0.with_state(|state| state.sessions_after(key, after, count_max))
     }
 
     pub(crate) fn get(&self, scope: Scope) -> Option<SessionView> {

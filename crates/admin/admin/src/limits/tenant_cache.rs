@@ -39,10 +39,16 @@ impl Tenants {
         }
         let found = match scope.kind {
             ScopeKind::Key => self.identity.key(&KeyRef::Id(scope.id)).await.map(|key| {
-                let own = key.caller.priority.0;
+                let key_priority = key.caller.priority.0;
                 let ceiling = key.caller.ceiling.0;
                 let tier = key.caller.tier;
-                (key.limits, key.version, key.model_quotas, key.profile, Some(KeyPriority { own, ceiling, tier }))
+                (
+                    key.limits,
+                    key.version,
+                    key.model_quotas,
+                    key.profile,
+                    Some(KeyPriority { own: key_priority, ceiling, tier }),
+                )
             }),
             kind => {
                 let owner = self.identity.owner(kind, &OwnerRef::Id(scope.id)).await;
@@ -66,11 +72,14 @@ impl Tenant {
     /// Returns the limits that apply to the tenant's requests for a model with these names. The tenant's own limits
     /// come first, followed by the limits of its model groups.
     pub(crate) fn limits_for(&self, names: &[&str]) -> Vec<(TenantLimits, Option<&ModelQuotas>)> {
-        let own = self.limits.tenant(self.scope, self.version);
+        let own_limits = self.limits.tenant(self.scope, self.version);
         let groups = self.groups.iter().filter(|(group, _)| names.iter().any(|name| group.patterns().allows(name)));
-        let of_groups = groups.map(|(group, limits)| {
-            (TenantLimits { clock: own.clock, ..limits.tenant(group.scope(self.scope), self.version) }, Some(group))
+        let group_limits = groups.map(|(group, limits)| {
+            (
+                TenantLimits { clock: own_limits.clock, ..limits.tenant(group.scope(self.scope), self.version) },
+                Some(group),
+            )
         });
-        [(own, None)].into_iter().chain(of_groups).collect()
+        [(own_limits, None)].into_iter().chain(group_limits).collect()
     }
 }

@@ -52,27 +52,28 @@ pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, 
         rule: ScheduleDefinition { days, from, to, time_zone, set },
         in_force: rules.active().contains(&rule.name),
         next_at: next.map(|(at, _)| rfc3339(at)),
-        next: next.map(|(_, begins)| if begins { "begins" } else { "ends" }.to_owned()),
+        next: next.map(|(_, is_start)| if is_start { "begins" } else { "ends" }.to_owned()),
         in_file,
     }
 }
 
 /// Returns the limits that a pool has when no schedule applies.
 pub(crate) fn base_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
-    let of = TimedSubject::Pool(pool.into());
+    let subject = TimedSubject::Pool(pool.into());
     let mut limits = now;
-    for value in POOL_LIMITS.into_iter().filter_map(|(_, kind)| rules.base_value(&of, kind)) {
+    for value in POOL_LIMITS.into_iter().filter_map(|(_, kind)| rules.base_value(&subject, kind)) {
         value.set_in_pool(&mut limits);
     }
     limits
 }
 
-/// Returns a pool's limits with each value that a rule has set replaced by the pool's own. Values that were set by hand stay.
+/// Returns a pool's limits with each value that a rule has set replaced by the pool's base value.
+/// Manually set values are kept.
 pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
-    let of = TimedSubject::Pool(pool.into());
+    let subject = TimedSubject::Pool(pool.into());
     let mut limits = now;
-    let scheduled = POOL_LIMITS.into_iter().filter(|(_, kind)| rules.manual_override(&of, *kind).is_none());
-    for value in scheduled.filter_map(|(_, kind)| rules.base_value(&of, kind)) {
+    let scheduled = POOL_LIMITS.into_iter().filter(|(_, kind)| rules.manual_override(&subject, *kind).is_none());
+    for value in scheduled.filter_map(|(_, kind)| rules.base_value(&subject, kind)) {
         value.set_in_pool(&mut limits);
     }
     limits
@@ -80,10 +81,10 @@ pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits)
 
 /// Describes the origin of each pool limit that a schedule affects.
 pub(crate) fn limit_origins(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
-    let of = TimedSubject::Pool(pool.into());
+    let subject = TimedSubject::Pool(pool.into());
     let from = |(name, kind): (&str, TimedKind)| {
-        let by_rule = rules.value(&of, kind);
-        let from = match (rules.manual_override(&of, kind), by_rule) {
+        let scheduled = rules.value(&subject, kind);
+        let from = match (rules.manual_override(&subject, kind), scheduled) {
             (Some(true), _) => "command, kept".to_owned(),
             (_, Some((value, rule))) if kind.pool_value(&now) == Some(value) => format!("time rule {rule}"),
             (_, Some((_, rule))) => format!("command, until time rule {rule} changes it"),
@@ -110,11 +111,11 @@ pub(crate) fn changed_kinds(change: &PoolChange) -> Vec<TimedKind> {
 
 /// Returns the operation that stops schedules from overwriting a change's values, if any schedule refers to the pool.
 pub(crate) fn override_op(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
-    let of = TimedSubject::Pool(pool.into());
+    let pool_subject = TimedSubject::Pool(pool.into());
     let kinds = changed_kinds(change);
-    let is_named = rules.rules().iter().flat_map(|rule| &rule.sets).any(|(subject, _)| *subject == of);
+    let is_named = rules.rules().iter().flat_map(|rule| &rule.sets).any(|(subject, _)| *subject == pool_subject);
     let keep = change.keep == Some(true);
-    let change = TimeRuleChange::Hold { of, kinds, keep, limits: None };
+    let change = TimeRuleChange::Hold { of: pool_subject, kinds, keep, limits: None };
     is_named.then(|| Op::TimeRules { change, by: "".into() })
 }
 

@@ -112,8 +112,8 @@ impl TimeRules {
         self.with_rules(|rules| {
             for pool in self.0.app.pools.all() {
                 pool.set_weights(|target| {
-                    let of = TimedSubject::Pool(format!("{}@{target}", pool.label).into());
-                    match rules.value(&of, ledger::model::TimedKind::Weight) {
+                    let subject = TimedSubject::Pool(format!("{}@{target}", pool.label).into());
+                    match rules.value(&subject, ledger::model::TimedKind::Weight) {
                         Some((TimedValue::Weight(weight), _)) => Some(weight),
                         _ => None,
                     }
@@ -221,15 +221,15 @@ impl TimeRules {
             .map_err(wrong)?;
         let mut sets = Vec::new();
         let mut limits = Vec::new();
-        for (at, (of, values)) in (1..).zip(settings) {
-            let of = match of {
+        for (at, (subject, values)) in (1..).zip(settings) {
+            let subject = match subject {
                 Subject::Pool(label) => TimedSubject::Pool(label),
                 Subject::Tier(tier) => TimedSubject::Tier(tier.as_str().into()),
                 Subject::Tenant(kind, named) => {
                     let scope = self.scope(kind, &named).await.map_err(|error| match error {
-                        AdminError::NotFound(what) => {
+                        AdminError::NotFound(missing_kind) => {
                             let problem = format!(
-                                "There is no {what} named \"{named}\". Create it before you add it to a schedule."
+                                "There is no {missing_kind} named \"{named}\". Create it before you add it to a schedule."
                             );
                             AdminError::Invalid { field: format!("set[{at}].of"), problem }
                         }
@@ -239,7 +239,7 @@ impl TimeRules {
                     TimedSubject::Tenant(scope)
                 }
             };
-            sets.extend(values.into_iter().map(|value| (of.clone(), value)));
+            sets.extend(values.into_iter().map(|value| (subject.clone(), value)));
         }
         Ok((TimeRule { name: name.into(), text: serialize_rule(rule).into(), sets }, limits))
     }
@@ -312,13 +312,13 @@ impl TimeRules {
     /// clocks may disagree.
     async fn wait_for_sync(&self) {
         let hours = self.apply_scheduled();
-        let is_so = || {
+        let is_synced = || {
             let wall_us = clock::wall_us();
             let shown = hours.iter().filter(|(_, hours)| hours.contains(wall_us)).map(|(name, _)| name);
             self.with_rules(|rules| rules.active().iter().eq(shown))
         };
         let wait = async {
-            while !is_so() {
+            while !is_synced() {
                 tokio::time::sleep(RETRY_DELAY / 10).await;
             }
         };
@@ -331,15 +331,15 @@ impl TimeRules {
     }
 
     /// Stops schedules from overwriting limits that were set manually.
-    pub(crate) async fn pin_limits(&self, held: ManualLimits, by: &str) -> Result<(), AdminError> {
-        let ManualLimits { scope, kinds, keep } = held;
-        let of = TimedSubject::Tenant(scope);
+    pub(crate) async fn pin_limits(&self, manual: ManualLimits, by: &str) -> Result<(), AdminError> {
+        let ManualLimits { scope, kinds, keep } = manual;
+        let tenant_subject = TimedSubject::Tenant(scope);
         let is_named = self.with_rules(|rules| rules.effective_limits(scope).is_some());
         if !is_named || kinds.is_empty() {
             return Ok(());
         }
         let limits: Option<TenantLimits> = self.0.identity.tenant_limits(scope).await?;
-        self.propose(TimeRuleChange::Hold { of, kinds, keep, limits }, by).await.map(drop)
+        self.propose(TimeRuleChange::Hold { of: tenant_subject, kinds, keep, limits }, by).await.map(drop)
     }
 }
 

@@ -95,8 +95,8 @@ fn map_group<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &
 fn highest_role(roles: impl Iterator<Item = Role>) -> Role {
     const ORDER: [Role; 6] =
         [Role::GatewayUser, Role::Finance, Role::Auditor, Role::TeamLead, Role::GatewayAdmin, Role::RootAdmin];
-    let place = |role: &Role| ORDER.iter().position(|other| other == role);
-    roles.max_by_key(place).unwrap_or(Role::GatewayUser)
+    let rank = |role: &Role| ORDER.iter().position(|other| other == role);
+    roles.max_by_key(rank).unwrap_or(Role::GatewayUser)
 }
 
 /// Returns the values at `path` in the claims as strings. Dots separate nested objects, whose keys can also contain

@@ -50,7 +50,7 @@ struct DiscoveryInner {
 struct CachedDocuments {
     discovery: Arc<Value>,
     keys: Arc<Vec<Value>>,
-    /// The time of the last fetch attempt. `answered_us` is the time of the last successful fetch.
+    /// The time of the last fetch attempt. `last_success_us` is the time of the last successful fetch.
     asked_us: Option<u64>,
     answered_us: Option<u64>,
 }
@@ -71,18 +71,18 @@ impl CachedDocuments {
 impl DiscoveryCache {
     pub(super) fn from_config(config: &gateway_config::Issuer) -> Result<Self, String> {
         let is_cluster = config.issuer == KUBERNETES;
-        let or = |given: &str, of_cluster: &str| match (given, is_cluster) {
-            ("", true) => of_cluster.to_owned(),
+        let or = |given: &str, kubernetes_default: &str| match (given, is_cluster) {
+            ("", true) => kubernetes_default.to_owned(),
             (given, _) => given.to_owned(),
         };
         let ca_file = or(&config.ca_file, KUBERNETES_CA_PATH);
-        let authorities = match ca_file.as_str() {
+        let ca_certificates = match ca_file.as_str() {
             "" => Vec::new(),
             path => CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect)
                 .map_err(|error| format!("cannot read {path}: {error}"))?,
         };
-        let tls = net::tls::config_with(&authorities).map_err(|error| error.to_string())?;
+        let tls = net::tls::config_with(&ca_certificates).map_err(|error| error.to_string())?;
         let http = Client::builder().tls_backend_preconfigured(tls).timeout(FETCH_TIMEOUT);
         Ok(Self(Arc::new(DiscoveryInner {
             http: http.build().map_err(|error| error.to_string())?,
@@ -132,8 +132,8 @@ impl DiscoveryCache {
             // The fetch continues if the caller stops waiting, so that a slow issuer's document is cached for the next
             // visit.
             let documents = self.clone();
-            let asked = tokio::spawn(async move { documents.refresh_if(|known| known.answered_us.is_none()).await });
-            known = asked.await.unwrap_or(known);
+            let fetch = tokio::spawn(async move { documents.refresh_if(|known| known.answered_us.is_none()).await });
+            known = fetch.await.unwrap_or(known);
         }
         known.answered_us.map(|_| known.discovery).ok_or_else(|| "the identity provider is not responding".to_owned())
     }
@@ -174,8 +174,8 @@ impl DiscoveryInner {
         }
         let keys = discovery["jwks_uri"].as_str().ok_or("the discovery document has no `jwks_uri`")?;
         // A cluster can advertise an external address, which must not receive this pod's token.
-        let of_cluster = self.issuer.is_none().then(|| format!("{KUBERNETES_URL}/openid/v1/jwks"));
-        let mut keys = self.get(of_cluster.as_deref().unwrap_or(keys)).await?;
+        let kubernetes_keys_url = self.issuer.is_none().then(|| format!("{KUBERNETES_URL}/openid/v1/jwks"));
+        let mut keys = self.get(kubernetes_keys_url.as_deref().unwrap_or(keys)).await?;
         let keys = keys["keys"].take();
         let keys = keys
             .as_array()
@@ -196,14 +196,14 @@ impl DiscoveryInner {
 }
 
 /// Returns the JSON body of a successful response.
-pub(super) async fn json(answer: reqwest::Result<Response>) -> Result<Value, String> {
-    let said = |error: reqwest::Error| net::root_cause(&error.without_url());
-    let answer = answer.map_err(said)?;
-    let status = answer.status();
+pub(super) async fn json(response: reqwest::Result<Response>) -> Result<Value, String> {
+    let describe_error = |error: reqwest::Error| net::root_cause(&error.without_url());
+    let response = response.map_err(describe_error)?;
+    let status = response.status();
     let mut text = Vec::new();
-    let mut body = answer.bytes_stream();
-    while let Some(piece) = body.next().await {
-        text.extend_from_slice(&piece.map_err(said)?);
+    let mut body = response.bytes_stream();
+    while let Some(chunk) = body.next().await {
+        text.extend_from_slice(&chunk.map_err(describe_error)?);
         if text.len() > BYTES_MAX {
             return Err("the response is larger than 1 MB".to_owned());
         }
@@ -214,10 +214,10 @@ pub(super) async fn json(answer: reqwest::Result<Response>) -> Result<Value, Str
         (true, _) => Err("the response is not valid JSON".to_owned()),
         // The error fields describe the problem for developers (RFC 6749, 5.2).
         (false, _) => {
-            let why = ["error_description", "error"].into_iter().find_map(|name| read[name].as_str());
-            Err(why.map_or_else(
+            let reason = ["error_description", "error"].into_iter().find_map(|name| read[name].as_str());
+            Err(reason.map_or_else(
                 || format!("the server returned HTTP status {status}"),
-                |why| format!("the server returned HTTP status {status}: {why}"),
+                |reason| format!("the server returned HTTP status {status}: {reason}"),
             ))
         }
     }

@@ -54,20 +54,20 @@ impl Issuers {
     /// Returns the sign-in parameters of every issuer that supports sign-in.
     pub async fn login_providers(&self) -> Vec<IdentityProvider> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
-        let asked = issuers.map(async |issuer| {
+        let fetches = issuers.map(async |issuer| {
             // An unavailable issuer must not block sign-in with another issuer.
             let discovery = tokio::time::timeout(DISCOVERY_TIMEOUT, issuer.documents.discovery()).await;
             let endpoint = discovery.ok().and_then(Result::ok);
             IdentityProvider {
                 name: issuer.name.clone(),
                 authorization_endpoint: endpoint
-                    .and_then(|of| of["authorization_endpoint"].as_str().map(str::to_owned)),
+                    .and_then(|document| document["authorization_endpoint"].as_str().map(str::to_owned)),
                 client_id: issuer.config.client_id.clone(),
                 scope: issuer.config.scopes.join(" "),
                 address: issuer.config.address.trim_end_matches('/').to_owned(),
             }
         });
-        join_all(asked).await
+        join_all(fetches).await
     }
 
     /// Completes a sign-in by exchanging the authorization code for the user's identity.
@@ -85,12 +85,12 @@ impl Issuers {
         let issuer = self.0.iter().find(|issuer| issuer.name == name && !issuer.config.client_id.is_empty());
         let issuer = issuer.ok_or_else(|| SignInError::Unknown(name.to_owned()))?;
         let claims = issuer.claims(code, verifier, redirect_uri, nonce).await;
-        let refused = |why: String| SignInError::Refused { issuer: name.to_owned(), why };
-        let claims = claims.map_err(refused)?;
-        let vouched = claims::to_identity(&issuer.name, &issuer.config, &claims);
-        let vouched = vouched.map_err(|why| refused(why.to_owned()))?;
+        let reject = |reason: String| SignInError::Refused { issuer: name.to_owned(), why: reason };
+        let claims = claims.map_err(reject)?;
+        let identity = claims::to_identity(&issuer.name, &issuer.config, &claims);
+        let identity = identity.map_err(|reason| reject(reason.to_owned()))?;
         Ok(SignedInUser {
-            vouched: self.complete(FederatedIdentity { is_interactive: true, ..vouched }),
+            vouched: self.complete(FederatedIdentity { is_interactive: true, ..identity }),
             ends_at: cluster_wall_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
             key_expiry: KeyExpiry(issuer.config.away_days),
         })
@@ -112,10 +112,10 @@ impl Issuer {
         // Send the client credentials in the `Authorization` header if the issuer supports that, and otherwise in the
         // form (RFC 6749, 2.3.1).
         let methods = &discovery["token_endpoint_auth_methods_supported"];
-        let takes_head = methods.is_null()
+        let supports_basic_auth = methods.is_null()
             || methods.as_array().is_some_and(|all| all.iter().any(|one| one == "client_secret_basic"));
         let mut request = self.documents.http().post(endpoint);
-        if secret.is_empty() || !takes_head {
+        if secret.is_empty() || !supports_basic_auth {
             form.push(("client_id", client_id));
             form.extend((!secret.is_empty()).then_some(("client_secret", secret.as_str())));
         } else {
@@ -124,8 +124,8 @@ impl Issuer {
         let body: Vec<String> =
             form.into_iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
         let request = request.header("content-type", "application/x-www-form-urlencoded").body(body.join("&"));
-        let answer = discovery::json(request.send().await).await?;
-        let id_token = answer["id_token"]
+        let response = discovery::json(request.send().await).await?;
+        let id_token = response["id_token"]
             .as_str()
             .ok_or("the identity provider returned no ID token; check that `scopes` includes `openid`")?;
         let head = token::read(id_token).ok_or("the ID token is malformed")?;
@@ -142,14 +142,14 @@ impl Issuer {
             return Err("the ID token belongs to a different sign-in attempt".to_owned());
         }
         let userinfo_endpoint = discovery["userinfo_endpoint"].as_str();
-        if let Some((endpoint, access_token)) = userinfo_endpoint.zip(answer["access_token"].as_str()) {
+        if let Some((endpoint, access_token)) = userinfo_endpoint.zip(response["access_token"].as_str()) {
             let userinfo =
                 discovery::json(self.documents.http().get(endpoint).bearer_auth(access_token).send().await).await;
             merge_userinfo(&mut claims, userinfo.unwrap_or_default());
             if vendors::has_groups_overage(&self.config, &claims) {
                 let groups = vendors::fetch_entra_groups(&self.documents, endpoint, access_token).await;
                 claims["groups"] =
-                    groups.map_err(|why| format!("{}. Microsoft Graph: {why}", vendors::GROUPS_OVERAGE))?;
+                    groups.map_err(|cause| format!("{}. Microsoft Graph: {cause}", vendors::GROUPS_OVERAGE))?;
             }
         }
         Ok(claims)

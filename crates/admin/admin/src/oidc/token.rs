@@ -49,17 +49,19 @@ pub(super) fn verify(token: &str, head: &TokenMetadata, keys: &[Value]) -> Resul
     verified.map(|verified| verified.claims).ok_or("the token's signature does not match any of the issuer's keys")
 }
 
-/// Returns a token's expiration time in Unix seconds, extended by the allowed clock skew `apart_s`. Fails if the token
+/// Returns a token's expiration time in Unix seconds, extended by the allowed clock skew `skew_s`. Fails if the token
 /// has expired or is not valid yet.
-pub(super) fn check_expiry(claims: &Value, now_s: u64, apart_s: u64) -> Result<u64, &'static str> {
+pub(super) fn check_expiry(claims: &Value, now_s: u64, skew_s: u64) -> Result<u64, &'static str> {
     let at = |name: &str| claims[name].as_f64().filter(|at| *at >= 0.0).map(|at| at as u64);
-    let ends = at("exp").ok_or("the token has no `exp` claim")?.saturating_add(apart_s);
-    if ends <= now_s {
+    let expires_s = at("exp").ok_or("the token has no `exp` claim")?.saturating_add(skew_s);
+    if expires_s <= now_s {
         return Err("the token has expired");
     }
     match at("nbf") {
-        Some(begins) if begins > now_s + apart_s => Err("the token is not valid yet; check the system clock"),
-        _ => Ok(ends),
+        Some(not_before_s) if not_before_s > now_s + skew_s => {
+            Err("the token is not valid yet; check the system clock")
+        }
+        _ => Ok(expires_s),
     }
 }
 
@@ -92,11 +94,15 @@ mod tests {
 
     #[test]
     fn one_minute_of_clock_skew_is_allowed() {
-        let of = |claims: Value| check_expiry(&claims, 1_000, 90);
-        assert_eq!(of(json!({ "exp": 1_100 })), Ok(1_190));
-        assert_eq!(of(json!({ "exp": 940, "nbf": 1_060 })), Ok(1_030));
-        assert!(of(json!({ "exp": 900 })).is_err() && of(json!({ "exp": 2_000, "nbf": 1_100 })).is_err());
-        assert!(of(json!({})).is_err() && of(json!({ "exp": "2000" })).is_err() && of(json!({ "exp": -5 })).is_err());
+        let check = |claims: Value| check_expiry(&claims, 1_000, 90);
+        assert_eq!(check(json!({ "exp": 1_100 })), Ok(1_190));
+        assert_eq!(check(json!({ "exp": 940, "nbf": 1_060 })), Ok(1_030));
+        assert!(check(json!({ "exp": 900 })).is_err() && check(json!({ "exp": 2_000, "nbf": 1_100 })).is_err());
+        assert!(
+            check(json!({})).is_err()
+                && check(json!({ "exp": "2000" })).is_err()
+                && check(json!({ "exp": -5 })).is_err()
+        );
     }
 
     #[test]

@@ -37,17 +37,17 @@ impl DecisionReader {
         self.sizes.iter().map(|size| size.entries).sum()
     }
 
-    /// Drops the slots farthest from `wall_us` until at most `most` entries or a single slot remain. Returns whether
-    /// any slot was dropped.
-    pub(crate) fn retain_nearest(&mut self, wall_us: u64, most: u64) -> bool {
+    /// Drops the slots farthest from `wall_us` until at most `entries_max` entries or a single slot remain. Returns
+    /// whether any slot was dropped.
+    pub(crate) fn retain_nearest(&mut self, wall_us: u64, entries_max: u64) -> bool {
         let number = wall_us / SLOT_US;
         let count = self.sizes.len();
         let mut entries = self.entries();
-        while entries > most && self.sizes.len() > 1 {
+        while entries > entries_max && self.sizes.len() > 1 {
             let far = |size: Option<&SlotSize>| size.map(|size| size.number.abs_diff(number));
             let is_first = far(self.sizes.front()) >= far(self.sizes.back());
-            let gone = if is_first { self.sizes.pop_front() } else { self.sizes.pop_back() };
-            entries -= gone.map_or(0, |size| size.entries);
+            let dropped = if is_first { self.sizes.pop_front() } else { self.sizes.pop_back() };
+            entries -= dropped.map_or(0, |size| size.entries);
         }
         self.sizes.len() < count
     }

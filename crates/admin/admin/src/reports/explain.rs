@@ -50,9 +50,9 @@ pub(crate) struct NearbyStats {
 impl RequestHistory {
     fn from_entries(slot: &Slot, entries: &[Entry]) -> Option<Self> {
         let last = entries.last()?;
-        let tries = entries.iter().map(|entry| (slot.heads[entry.head].clone(), *entry)).collect();
+        let attempts = entries.iter().map(|entry| (slot.heads[entry.head].clone(), *entry)).collect();
         Some(Self {
-            tries,
+            tries: attempts,
             equal: slot.heads[last.head].refusal.as_ref().map_or(0, |_| slot.count_similar(last)),
             is_of_flood: false,
         })
@@ -60,15 +60,15 @@ impl RequestHistory {
 
     /// Returns the history of the request with this ID.
     pub(crate) async fn find_by_id(identity: &Identity, id: [u8; 16]) -> Result<Option<Self>, AdminError> {
-        let begins_us = slot_for_request(&id).saturating_mul(SLOT_US);
-        let is_fresh = wall_us().abs_diff(begins_us) < RECENT_WINDOW_US;
+        let start_us = slot_for_request(&id).saturating_mul(SLOT_US);
+        let is_fresh = wall_us().abs_diff(start_us) < RECENT_WINDOW_US;
         let wait = if is_fresh { identity.allow_for_distance(RECORD_TIMEOUT) } else { Duration::ZERO };
         let deadline = base::clock::boot() + wait;
         loop {
             let is_last_try = base::clock::boot() >= deadline;
             // A flood may have started in the previous slot.
             let mut records =
-                DecisionReader::open(identity, begins_us.saturating_sub(SLOT_US)..begins_us.saturating_add(1)).await?;
+                DecisionReader::open(identity, start_us.saturating_sub(SLOT_US)..start_us.saturating_add(1)).await?;
             let mut flood = None;
             while let Some(slots) = records.next().await? {
                 for slot in &slots {
@@ -88,14 +88,14 @@ impl RequestHistory {
     /// Returns the flood that the request's process was counting when the request arrived, if there was exactly one.
     fn from_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
-            let AttemptEnd::Refused(refused) = entry.facts.end else { return false };
-            let came_us = Entry { request: id, ..**entry }.arrival_us();
+            let AttemptEnd::Refused(rejection) = entry.facts.end else { return false };
+            let arrived_us = Entry { request: id, ..**entry }.arrival_us();
             let is_within =
-                (entry.arrival_us()..=entry.arrival_us() + refused.more_within_us + 1_000).contains(&came_us);
-            refused.more > 0 && entry.request[6..12] == id[6..12] && is_within
+                (entry.arrival_us()..=entry.arrival_us() + rejection.more_within_us + 1_000).contains(&arrived_us);
+            rejection.more > 0 && entry.request[6..12] == id[6..12] && is_within
         });
         let only = floods.next().filter(|first| floods.all(|other| other.head == first.head))?;
-        Self::from_entries(slot, &[*only]).map(|story| Self { is_of_flood: true, ..story })
+        Self::from_entries(slot, &[*only]).map(|history| Self { is_of_flood: true, ..history })
     }
 
     /// Finds the caller's request around `at_us` that most needs an explanation. In order of preference, this is the
@@ -103,31 +103,31 @@ impl RequestHistory {
     pub(crate) async fn find_near(
         identity: &Identity,
         at_us: u64,
-        is_theirs: impl Fn(CallerIds) -> bool,
+        is_caller: impl Fn(CallerIds) -> bool,
     ) -> Result<Option<(Self, NearbyStats)>, AdminError> {
         for within_us in SEARCH_WINDOWS_US {
             let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
             let mut records = DecisionReader::open(identity, time.clone()).await?;
-            let mut around = NearbyStats { within_us, ..NearbyStats::default() };
+            let mut nearby = NearbyStats { within_us, ..NearbyStats::default() };
             records.retain_nearest(at_us, READ_MAX);
             let mut best: Option<(_, Self)> = None;
             while let Some(slots) = records.next().await? {
                 for slot in &slots {
-                    let theirs = slot.requests().filter(|tries| {
-                        is_theirs(slot.heads[tries[0].head].who) && time.contains(&tries[0].arrival_us())
+                    let caller_requests = slot.requests().filter(|attempts| {
+                        is_caller(slot.heads[attempts[0].head].who) && time.contains(&attempts[0].arrival_us())
                     });
-                    let ranked = theirs
-                        .filter_map(|tries| Some((around.count(tries, at_us)?, tries)))
+                    let ranked = caller_requests
+                        .filter_map(|attempts| Some((nearby.count(attempts, at_us)?, attempts)))
                         .max_by_key(|(rank, _)| *rank);
-                    if let Some((rank, tries)) =
+                    if let Some((rank, attempts)) =
                         ranked.filter(|(rank, _)| best.as_ref().is_none_or(|(known, _)| rank > known))
                     {
-                        best = Self::from_entries(slot, tries).map(|story| (rank, story));
+                        best = Self::from_entries(slot, attempts).map(|history| (rank, history));
                     }
                 }
             }
-            if let Some((_, story)) = best {
-                return Ok(Some((story, around)));
+            if let Some((_, history)) = best {
+                return Ok(Some((history, nearby)));
             }
         }
         Ok(None)
@@ -140,8 +140,8 @@ impl RequestHistory {
 
     /// Returns the attempt that hit a limit: the rejected attempt, or else the attempt that waited longest.
     pub(crate) fn limited_attempt(&self) -> Option<&(Head, Entry)> {
-        let met = self.tries.iter().filter(|(head, _)| head.limit.is_some());
-        met.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
+        let limited = self.tries.iter().filter(|(head, _)| head.limit.is_some());
+        limited.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
     }
 
     /// Returns the total time that the request waited for capacity.
@@ -152,13 +152,13 @@ impl RequestHistory {
 
 impl NearbyStats {
     /// Counts a request and returns its rank. A higher rank means that the request is more in need of an explanation.
-    fn count(&mut self, tries: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
-        let last = tries.last()?;
-        let wait_us = tries.iter().map(|entry| entry.facts.queued_us()).sum::<u64>();
-        let is_refused = matches!(last.facts.end, AttemptEnd::Refused(_));
+    fn count(&mut self, attempts: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
+        let last = attempts.last()?;
+        let wait_us = attempts.iter().map(|entry| entry.facts.queued_us()).sum::<u64>();
+        let is_rejected = matches!(last.facts.end, AttemptEnd::Refused(_));
         self.requests += last.facts.count();
-        self.refused += if is_refused { last.facts.count() } else { 0 };
+        self.refused += if is_rejected { last.facts.count() } else { 0 };
         self.waited += u64::from(wait_us > 0);
-        Some((is_refused, if is_refused { 0 } else { wait_us }, u64::MAX - last.arrival_us().abs_diff(at_us)))
+        Some((is_rejected, if is_rejected { 0 } else { wait_us }, u64::MAX - last.arrival_us().abs_diff(at_us)))
     }
 }

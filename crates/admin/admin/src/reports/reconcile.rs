@@ -140,16 +140,17 @@ fn explain_tier(
         .copied()
         .filter(|call| if is_split { call.class == class } else { class == "standard" })
         .collect();
-    let own = compute_totals(&lines, &calls);
+    let tier_totals = compute_totals(&lines, &calls);
     let all = compute_totals(all_lines, all_calls);
-    if own.billed_nano_usd == own.booked_nano_usd {
+    if tier_totals.billed_nano_usd == tier_totals.booked_nano_usd {
         return Vec::new();
     }
-    let billed = signed_money(own.billed_nano_usd);
+    let billed = signed_money(tier_totals.billed_nano_usd);
     let has_all_tokens = all.billed_tokens == Some(all.booked_tokens);
     let mut reasons = Vec::new();
-    let mut add_reason =
-        |kind: &'static str, what: String| reasons.push(InvoiceDifferenceReason { kind: kind.to_owned(), what });
+    let mut add_reason = |kind: &'static str, explanation: String| {
+        reasons.push(InvoiceDifferenceReason { kind: kind.to_owned(), what: explanation })
+    };
     if all_calls.is_empty() {
         add_reason("outside", format!("{billed} was billed for a model that the gateway did not call under this name"));
     } else if all_lines.is_empty() {
@@ -165,31 +166,36 @@ fn explain_tier(
                  bypassed the gateway, or the responses did not report the tier)"
             ),
         );
-    } else if has_all_tokens && own.billed_tokens != Some(own.booked_tokens) {
+    } else if has_all_tokens && tier_totals.billed_tokens != Some(tier_totals.booked_tokens) {
         add_reason(
             "class",
             format!(
                 "{} tokens were billed at the {class} service tier, but the gateway recorded {}",
-                format::count(own.billed_tokens.unwrap_or(0)),
-                format::count(own.booked_tokens)
+                format::count(tier_totals.billed_tokens.unwrap_or(0)),
+                format::count(tier_totals.booked_tokens)
             ),
         );
     } else {
-        explain_cost(class, &own, &calls, &mut add_reason);
+        explain_cost(class, &tier_totals, &calls, &mut add_reason);
     }
     reasons
 }
 
 /// Explains a cost difference that is not caused by a missing model or a mismatched service tier.
-fn explain_cost(class: &str, own: &Totals, calls: &[&ProviderDay], add_reason: &mut impl FnMut(&'static str, String)) {
+fn explain_cost(
+    class: &str,
+    totals: &Totals,
+    calls: &[&ProviderDay],
+    add_reason: &mut impl FnMut(&'static str, String),
+) {
     let is_standard = class == "standard";
     let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
     let unpriced = count(|call| call.is_unpriced);
-    let broken = count(|call| call.is_broken);
-    let of_price = if is_standard { "price" } else { "class" };
+    let interrupted = count(|call| call.is_broken);
+    let price_reason = if is_standard { "price" } else { "class" };
     if unpriced > 0 {
         add_reason(
-            of_price,
+            price_reason,
             format!(
                 "{} had no price{}",
                 plural(unpriced, "request"),
@@ -197,21 +203,24 @@ fn explain_cost(class: &str, own: &Totals, calls: &[&ProviderDay], add_reason: &
             ),
         );
     }
-    match own.billed_tokens.filter(|tokens| *tokens > 0) {
-        Some(tokens) => explain_by_tokens(own, tokens, (of_price, unpriced), calls, add_reason),
+    match totals.billed_tokens.filter(|tokens| *tokens > 0) {
+        Some(tokens) => explain_by_tokens(totals, tokens, (price_reason, unpriced), calls, add_reason),
         None if unpriced > 0 => {}
         None => {
-            if broken > 0 {
-                add_reason("broken", format!("the cost of {} is an estimate", plural(broken, "interrupted response")));
+            if interrupted > 0 {
+                add_reason(
+                    "broken",
+                    format!("the cost of {} is an estimate", plural(interrupted, "interrupted response")),
+                );
             }
-            let may_be = if own.billed_nano_usd > own.booked_nano_usd {
+            let possible_cause = if totals.billed_nano_usd > totals.booked_nano_usd {
                 "the provider's price is higher, or some requests bypassed the gateway"
             } else {
                 "the provider's price is lower, or some requests were billed to another account"
             };
             add_reason(
                 "unknown",
-                format!("either {may_be} (add the provider's usage export as a second file to find out which)"),
+                format!("either {possible_cause} (add the provider's usage export as a second file to find out which)"),
             );
         }
     }
@@ -219,52 +228,56 @@ fn explain_cost(class: &str, own: &Totals, calls: &[&ProviderDay], add_reason: &
 
 /// Uses the invoice's token count to distinguish differences in usage from differences in price.
 fn explain_by_tokens(
-    own: &Totals,
+    totals: &Totals,
     tokens: u64,
-    (of_price, unpriced): (&'static str, u64),
+    (price_reason, unpriced): (&'static str, u64),
     calls: &[&ProviderDay],
     add_reason: &mut impl FnMut(&'static str, String),
 ) {
-    let broken: u64 = calls.iter().filter(|call| call.is_broken).map(|call| call.calls).sum();
-    let usual = own.booked_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
-    let apart = tokens.abs_diff(own.booked_tokens);
+    let interrupted: u64 = calls.iter().filter(|call| call.is_broken).map(|call| call.calls).sum();
+    let usual = totals.booked_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
+    let difference = tokens.abs_diff(totals.booked_tokens);
     // The estimate for an interrupted response is rarely off by more than a few complete responses.
-    if apart > 0 && apart <= broken.saturating_mul(usual).saturating_mul(4) {
+    if difference > 0 && difference <= interrupted.saturating_mul(usual).saturating_mul(4) {
         add_reason(
             "broken",
             format!(
                 "the totals differ by {}, because usage was estimated for {}",
-                plural(apart, "token"),
-                plural(broken, "interrupted response")
+                plural(difference, "token"),
+                plural(interrupted, "interrupted response")
             ),
         );
-    } else if tokens > own.booked_tokens {
-        add_reason("outside", format!("the invoice has {} more than the gateway recorded", plural(apart, "token")));
-    } else if apart > 0 {
+    } else if tokens > totals.booked_tokens {
+        add_reason(
+            "outside",
+            format!("the invoice has {} more than the gateway recorded", plural(difference, "token")),
+        );
+    } else if difference > 0 {
         add_reason(
             "not_billed",
             format!(
                 "the invoice has {} fewer than the gateway recorded (possibly another account, or requests around \
                  midnight)",
-                plural(apart, "token")
+                plural(difference, "token")
             ),
         );
     }
     let per_million = |cost: i64, tokens: u64| {
         i64::try_from(i128::from(cost) * 1_000_000 / i128::from(tokens.max(1))).unwrap_or(i64::MAX)
     };
-    let there = per_million(own.billed_nano_usd, tokens);
-    let here = per_million(own.booked_nano_usd, own.booked_tokens);
+    let billed_price = per_million(totals.billed_nano_usd, tokens);
+    let recorded_price = per_million(totals.booked_nano_usd, totals.booked_tokens);
     // Different token totals may have a different mix of input and output tokens, so report a price difference only if
     // the totals are nearly equal.
-    let is_price = apart == 0 || apart <= tokens / 100 && there.abs_diff(here) > here.unsigned_abs() / 10;
+    let is_price = difference == 0
+        || difference <= tokens / 100 && billed_price.abs_diff(recorded_price) > recorded_price.unsigned_abs() / 10;
     if is_price && unpriced == 0 {
         add_reason(
-            of_price,
+            price_reason,
             format!(
                 "the same tokens cost {} per million on the invoice, but {} in the gateway",
-                base::format::signed_money(there),
-                base::format::signed_money(here)
+                base::format::signed_money(billed_price),
+                base::format::signed_money(recorded_price)
             ),
         );
     }
@@ -288,9 +301,9 @@ mod tests {
         ] {
             assert_eq!(parse_item_name(theirs), (parse_item_name(ours).0, class), "{theirs}");
         }
-        let apart = ["gpt-5", "gpt-5-mini", "gpt-5.4", "gpt-4.5", "gemini-2.5-flash", "gemini-2.5-flash-lite"]
+        let distinct = ["gpt-5", "gpt-5-mini", "gpt-5.4", "gpt-4.5", "gemini-2.5-flash", "gemini-2.5-flash-lite"]
             .map(|name| parse_item_name(name).0);
-        assert_eq!(apart.iter().collect::<std::collections::BTreeSet<_>>().len(), apart.len());
+        assert_eq!(distinct.iter().collect::<std::collections::BTreeSet<_>>().len(), distinct.len());
     }
 
     #[test]
@@ -310,15 +323,15 @@ mod tests {
             cost_nano_usd: 10 * USD,
             ..ProviderDay::default()
         };
-        let broken = ProviderDay { is_broken: true, calls: 2, tokens: 0, cost_nano_usd: 0, ..ours.clone() };
+        let interrupted = ProviderDay { is_broken: true, calls: 2, tokens: 0, cost_nano_usd: 0, ..ours.clone() };
         let unpriced = ProviderDay { is_unpriced: true, cost_nano_usd: 0, ..ours.clone() };
         for (lines, calls, expected) in [
             (vec![line("m, input", 4 * USD, None), line("m, output", 6 * USD + 9_000_000, None)], vec![&ours], &[][..]),
             (vec![line("", 10 * USD, None)], vec![&ours], &[]),
             (vec![line("m", 12 * USD, Some(1_000))], vec![&ours], &["price"]),
             (vec![line("m", 12 * USD, None)], vec![&unpriced], &["price"]),
-            (vec![line("m", 15 * USD, Some(1_500))], vec![&ours, &broken], &["outside"]),
-            (vec![line("m", 11 * USD, Some(1_030))], vec![&ours, &broken], &["broken"]),
+            (vec![line("m", 15 * USD, Some(1_500))], vec![&ours, &interrupted], &["outside"]),
+            (vec![line("m", 11 * USD, Some(1_030))], vec![&ours, &interrupted], &["broken"]),
             (vec![line("m", 12 * USD, None)], vec![&ours], &["unknown"]),
             (vec![line("m", 10 * USD, None), line("batch | m", USD, None)], vec![&ours], &["class"]),
             (vec![line("priority | m", 20 * USD, Some(1_000))], vec![&ours], &["class", "class"]),

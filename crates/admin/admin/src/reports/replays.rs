@@ -73,12 +73,12 @@ impl Replays {
         CurrentLimits::capture(&self.app, &self.quotas)
     }
 
-    /// Replays the requests in a time range, limited to the latest `most` entries.
+    /// Replays the requests in a time range, limited to the latest `entries_max` entries.
     pub(crate) async fn run(
         &self,
-        today: &CurrentLimits,
+        current: &CurrentLimits,
         scenarios: &[Scenario],
-        (time, most): (Range<u64>, u64),
+        (time, entries_max): (Range<u64>, u64),
     ) -> Result<Outcome, AdminError> {
         let busy = || AdminError::Busy {
             problem: "Too many previews are running. Try again in 60 s.".to_owned(),
@@ -87,12 +87,12 @@ impl Replays {
         let _turn = tokio::time::timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
         let mut records =
             DecisionReader::open(&self.app.identity, time.start.saturating_sub(WARM_UP_US)..time.end).await?;
-        records.retain_nearest(time.end, most);
-        let begins_us = records.start_us().unwrap_or(time.start);
-        let time = time.start.max(begins_us).min(time.end)..time.end;
+        records.retain_nearest(time.end, entries_max);
+        let start_us = records.start_us().unwrap_or(time.start);
+        let time = time.start.max(start_us).min(time.end)..time.end;
         let step_us = if records.entries() > EXACT_ENTRIES_MAX { STEP_US } else { 0 };
-        let lanes = scenarios.iter().map(|scenario| ReplayWorker::start(today, scenario, begins_us, step_us));
-        let mut lanes = lanes.collect::<Result<Vec<_>, _>>()?;
+        let workers = scenarios.iter().map(|scenario| ReplayWorker::start(current, scenario, start_us, step_us));
+        let mut workers = workers.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = Tenants::new(&self.app.identity);
         let mut used = PriorUsageCache::new(&self.app.identity, &self.quotas, time.start);
         let mut arrivals = Arrivals::new(time.clone());
@@ -104,12 +104,12 @@ impl Replays {
             let (batch, read) = read.await.map_err(replay_error)?;
             let batch = Arc::new(batch);
             let new = &read.streams()[known..];
-            for lane in &mut lanes {
-                let mut parties = Vec::new();
+            for worker in &mut workers {
+                let mut new_limits = Vec::new();
                 for stream in new {
-                    parties.push(lane.stream_limits(today, stream, &mut tenants, &mut used).await?);
+                    new_limits.push(worker.stream_limits(current, stream, &mut tenants, &mut used).await?);
                 }
-                lane.work.send((parties, batch.clone())).await.map_err(replay_error)?;
+                worker.work.send((new_limits, batch.clone())).await.map_err(replay_error)?;
             }
             (known, arrivals) = (known + new.len(), read);
             if is_last {
@@ -117,7 +117,7 @@ impl Replays {
             }
         }
         let mut replayed = Vec::new();
-        for end in lanes.into_iter().map(|lane| lane.end).collect::<Vec<_>>() {
+        for end in workers.into_iter().map(|worker| worker.end).collect::<Vec<_>>() {
             replayed.push(end.await.map_err(replay_error)?);
         }
         Ok(Outcome { time, step_us: step_us * STEPS_MAX, recorded: arrivals.finish(), replayed })
@@ -126,20 +126,20 @@ impl Replays {
 
 impl<'a> ReplayWorker<'a> {
     /// Starts a replay on a dedicated thread. The thread exits when its input channel is closed.
-    fn start(today: &CurrentLimits, scenario: &'a Scenario, begins_us: u64, step_us: u64) -> Result<Self, AdminError> {
+    fn start(current: &CurrentLimits, scenario: &'a Scenario, start_us: u64, step_us: u64) -> Result<Self, AdminError> {
         let (work, mut batches) = mpsc::channel::<(Vec<StreamLimits>, Arc<Batch>)>(2);
         let (done, end) = oneshot::channel();
-        let setup = today.setup(scenario, step_us);
-        let is_watched = scenario.is_watched;
+        let setup = current.setup(scenario, step_us);
+        let records_limit_effects = scenario.is_watched;
         let decide = move || {
             // Lower this thread's priority so that live requests go first. On systems other than Linux, this would
             // affect the whole process.
             if cfg!(target_os = "linux") {
                 let _ = rustix::process::nice(10);
             }
-            let mut run = Run::new(setup, begins_us, is_watched);
-            while let Some((parties, batch)) = batches.blocking_recv() {
-                parties.into_iter().for_each(|party| run.add(party));
+            let mut run = Run::new(setup, start_us, records_limit_effects);
+            while let Some((new_limits, batch)) = batches.blocking_recv() {
+                new_limits.into_iter().for_each(|limits| run.add(limits));
                 run.replay_batch(&batch);
             }
             // The caller may have stopped waiting.
@@ -152,31 +152,31 @@ impl<'a> ReplayWorker<'a> {
     /// Returns the limits that apply to a stream of requests in this scenario.
     async fn stream_limits(
         &mut self,
-        today: &CurrentLimits,
+        current: &CurrentLimits,
         stream: &Stream,
         tenants: &mut Tenants,
         used: &mut PriorUsageCache<'_>,
     ) -> Result<StreamLimits, AdminError> {
-        let mut party = StreamLimits {
+        let mut result = StreamLimits {
             pool: stream.pool.clone(),
-            pool_limits: today.pool_limits(self.scenario, &stream.pool),
+            pool_limits: current.pool_limits(self.scenario, &stream.pool),
             key: Scope { kind: ScopeKind::Key, id: stream.who.key.unwrap_or_default() },
             tenants: Vec::new(),
             priority: None,
             used_before: Vec::new(),
         };
-        for scope in stream.who.scopes().filter(|_| today.has_limits) {
+        for scope in stream.who.scopes().filter(|_| current.has_limits) {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             let tenant = self.scenario.tenant(&tenant);
-            party.priority = party.priority.or(tenant.priority.filter(|_| today.has_priorities));
+            result.priority = result.priority.or(tenant.priority.filter(|_| current.has_priorities));
             for (limits, group) in tenant.limits_for(&[&stream.model, &stream.pool]) {
                 if self.seen.insert(limits.scope) {
-                    party.used_before.extend(used.get(scope, &limits, group).await?);
+                    result.used_before.extend(used.get(scope, &limits, group).await?);
                 }
-                party.tenants.push(limits);
+                result.tenants.push(limits);
             }
         }
-        Ok(party)
+        Ok(result)
     }
 }
 

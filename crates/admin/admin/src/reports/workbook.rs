@@ -20,8 +20,8 @@ pub enum WorkbookError {
     Read(csv::Error),
     /// The report does not fit in one sheet.
     #[error(
-        "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `--from` and \
-         `--to`, or group the rows, e.g. with `--by day`.",
+        "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `from` and `to` \
+         (CLI: --from, --to), or group the rows, e.g. with `by=day` (CLI: --by day).",
         base::format::count(ROWS_MAX.into())
     )]
     TooManyRows,
@@ -36,20 +36,20 @@ pub enum WorkbookError {
 /// Returns an error message if the report cannot be read, has too many rows, or cannot be written.
 pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, WorkbookError> {
     let mut reader = csv::Reader::from_reader(rows);
-    let wrong = WorkbookError::Write;
+    let describe_error = WorkbookError::Write;
     let unreadable = WorkbookError::Read;
     let head = reader.headers().map_err(unreadable)?.clone();
     let mut book = Workbook::new();
-    let sheet = book.add_worksheet_with_constant_memory().map_err(wrong)?;
+    let sheet = book.add_worksheet_with_constant_memory().map_err(describe_error)?;
     let bold = Format::new().set_bold();
     let dollars = Format::new().set_num_format("0.00########");
-    sheet.set_freeze_panes(1, 0).map_err(wrong)?;
+    sheet.set_freeze_panes(1, 0).map_err(describe_error)?;
     for (column, name) in (0u16..).zip(&head) {
         sheet
             .set_column_width(column, if name.ends_with("id") || TEXT_COLUMNS.contains(&name) { 24 } else { 16 })
-            .map_err(wrong)?;
+            .map_err(describe_error)?;
         let name = if name == COST_COLUMN { "cost_usd" } else { name };
-        sheet.write_string_with_format(0, column, name, &bold).map_err(wrong)?;
+        sheet.write_string_with_format(0, column, name, &bold).map_err(describe_error)?;
     }
     for (row, record) in (1u32..).zip(reader.records()) {
         if row >= ROWS_MAX {
@@ -74,10 +74,10 @@ pub fn from_csv(rows: impl Read) -> Result<Vec<u8>, WorkbookError> {
                     cell.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])).unwrap_or(cell),
                 ),
             };
-            written.map_err(wrong)?;
+            written.map_err(describe_error)?;
         }
     }
-    book.save_to_buffer().map_err(wrong)
+    book.save_to_buffer().map_err(describe_error)
 }
 
 #[cfg(test)]

@@ -7,15 +7,15 @@ use store::format::rfc3339;
 /// The number of keys that the finding lists.
 const LISTED_MAX: usize = 50;
 
-/// Returns the findings. They are omitted while the database is unavailable, which is a finding of its own.
+/// Returns the findings. They are omitted while the database is unavailable, which is reported separately.
 pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let mut found = Vec::new();
-    let warning = |kind: &str, what: String, hits: &str, next: String| Finding {
+    let warning = |kind: &str, summary: String, impact: &str, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
         since: rfc3339(base::clock::wall_us()),
-        what,
-        hits: hits.to_owned(),
+        what: summary,
+        hits: impact.to_owned(),
         next,
         ..Finding::default()
     };

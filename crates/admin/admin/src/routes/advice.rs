@@ -34,9 +34,9 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let AdviceQuery { requests_max, time } = input.query()?;
     let requests_max = requests_max.unwrap_or(u64::MAX);
     let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
-    let today = admin.replays.current_limits();
-    let watched = [Scenario { is_watched: true, ..Scenario::default() }];
-    let mut outcome = admin.replays.run(&today, &watched, (time.clone(), requests_max)).await?;
+    let current = admin.replays.current_limits();
+    let baseline = [Scenario { is_watched: true, ..Scenario::default() }];
+    let mut outcome = admin.replays.run(&current, &baseline, (time.clone(), requests_max)).await?;
     let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
     let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
@@ -46,26 +46,26 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
         .zip(&named)
         .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.today)));
     let by_key: BTreeMap<Scope, (&str, &Tally)> = by_key.collect();
-    let [never_binds, binds_daily, binds_sometimes] = classify_limits(&admin, &bindings).await;
-    let candidates = candidate_changes(&admin, &today, &bindings, &by_key).await?;
+    let [never_reached, reached_daily, reached_sometimes] = classify_limits(&admin, &bindings).await;
+    let candidates = candidate_changes(&admin, &current, &bindings, &by_key).await?;
     let mut would_save = Vec::new();
     if !candidates.is_empty() {
         let scenarios: Vec<Scenario> = candidates.iter().map(|candidate| candidate.scenario.clone()).collect();
-        let again = admin.replays.run(&today, &scenarios, (time, requests_max)).await?;
+        let again = admin.replays.run(&current, &scenarios, (time, requests_max)).await?;
         would_save.extend(candidates.iter().zip(&again.replayed).map(|(candidate, run)| {
             candidate.recommendation([(&outcome, &outcome.replayed[0].tallies), (&again, &run.tallies)])
         }));
     }
     let notes: Vec<String> =
-        mismatch_notes(&named).into_iter().chain(assumption_notes(&outcome, &today, &watched[0])).collect();
+        mismatch_notes(&named).into_iter().chain(assumption_notes(&outcome, &current, &baseline[0])).collect();
     Ok(Reply::ok(&Advice {
         from: rfc3339(outcome.time.start),
         to: rfc3339(outcome.time.end),
         notes,
         requests: keys.iter().map(|(_, key)| key.happened.requests).sum(),
-        binds_daily,
-        binds_sometimes,
-        never_binds,
+        binds_daily: reached_daily,
+        binds_sometimes: reached_sometimes,
+        never_binds: never_reached,
         waits_behind: contention_rows(&bindings, &by_key),
         would_save,
     }))
@@ -99,18 +99,18 @@ async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAd
         };
         let subject = format!("The limit of {} for {owner}", format::limit(&usage.limit));
         let days = several(usage.days_used, "day");
-        let refused = (usage.refused > 0).then(|| format!("rejected {}", several(usage.refused, "request")));
+        let rejected = (usage.refused > 0).then(|| format!("rejected {}", several(usage.refused, "request")));
         let waited = (usage.waited > 0)
             .then(|| format!("delayed {} by a total of {}", several(usage.waited, "request"), span(usage.wait_us)));
-        let sentence = match usage.days_bound {
+        let message = match usage.days_bound {
             0 => format!("{subject}: never reached. Peak usage was {}% over {days}.", usage.peak_percent()),
             bound => format!(
                 "{subject}: reached on {bound} of {days}. It {}.",
-                join_list(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
+                join_list(&[rejected, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
             ),
         };
         LimitAdvice {
-            sentence,
+            sentence: message,
             limit: describe_limit(&usage.limit, &owner),
             days_used: usage.days_used,
             days_bound: usage.days_bound,
@@ -139,14 +139,14 @@ fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally
             format!("{} ({}%)", if *is_own { "its own requests" } else { &share.key }, share.percent)
         });
         let labels = join_list(&labels.collect::<Vec<_>>(), 3);
-        let sentence = format!(
+        let message = format!(
             "Key \"{name}\" spent a total of {} in the queue across {}. It waited behind {}.",
             span(tally.wait_us),
             several(tally.waited, "request"),
             if labels.is_empty() { "many other keys (each under 1%)" } else { &labels }
         );
         Some(QueueAdvice {
-            sentence,
+            sentence: message,
             key: name.to_owned(),
             waited: tally.waited,
             wait_total_ms: tally.wait_us / 1_000,
@@ -182,7 +182,7 @@ struct CandidateChange {
 /// tier for the keys that wait longest.
 async fn candidate_changes(
     admin: &Admin,
-    today: &CurrentLimits,
+    current: &CurrentLimits,
     bindings: &LimitEffects,
     keys: &BTreeMap<Scope, (&str, &Tally)>,
 ) -> Result<Vec<CandidateChange>, AdminError> {
@@ -193,21 +193,21 @@ async fn candidate_changes(
         }
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
-    pools.sort_by_key(|(_, held_up)| Reverse(*held_up));
+    pools.sort_by_key(|(_, affected)| Reverse(*affected));
     let more = pools.into_iter().take(CANDIDATES_MAX).map(|(label, _)| {
-        let targets = today.target_count(&label).max(1);
-        let what = match targets {
+        let targets = current.target_count(&label).max(1);
+        let description = match targets {
             1 => {
                 format!("If you doubled the limits of model \"{label}\" (with a second GPU or a higher provider tier)")
             }
             _ => format!("If you added another target to model \"{label}\", similar to its current {targets} targets"),
         };
         let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
-        CandidateChange { what, scenario, pool: Some(label), key: None, command: None }
+        CandidateChange { what: description, scenario, pool: Some(label), key: None, command: None }
     });
     let mut candidates: Vec<CandidateChange> = more.collect();
     let mut tenants = Tenants::new(&admin.identity);
-    for (key, name, _) in waiters(keys).into_iter().filter(|_| today.has_priorities).take(CANDIDATES_MAX) {
+    for (key, name, _) in waiters(keys).into_iter().filter(|_| current.has_priorities).take(CANDIDATES_MAX) {
         let Some(tenant) = tenants.get(key).await? else { continue };
         let higher = |now: KeyPriority| {
             Tier::ALL.into_iter().rev().find(|tier| tier.priority().0 < now.own).map(|tier| (now, tier))
@@ -241,15 +241,15 @@ impl CandidateChange {
         });
         let instead = |then: &Tally, now: &Tally| {
             let waits = [then, now].map(|tally| span(tally.wait_us));
-            let refused = [then, now].map(|tally| number(tally.refused));
+            let rejected = [then, now].map(|tally| number(tally.refused));
             format!(
                 "spend {} in the queue instead of {}, with {} rejected instead of {}",
-                waits[0], waits[1], refused[0], refused[1]
+                waits[0], waits[1], rejected[0], rejected[1]
             )
         };
-        let mut sentence = format!("{}, its requests would {}.", self.what, instead(&own_then, &own));
+        let mut message = format!("{}, its requests would {}.", self.what, instead(&own_then, &own));
         if self.key.is_some() {
-            sentence.push_str(&format!(" All other requests would {}.", instead(&others_then, &others)));
+            message.push_str(&format!(" All other requests would {}.", instead(&others_then, &others)));
         }
         let outcome = |tally: &Tally| RecommendationOutcome {
             refused: tally.refused,
@@ -257,7 +257,7 @@ impl CandidateChange {
             cost_nano_usd: tally.cost_nano_usd,
         };
         Recommendation {
-            sentence,
+            sentence: message,
             model: self.pool.as_deref().map(str::to_owned),
             key_id: self.key.map(hex::encode),
             command: self.command.clone(),

@@ -27,7 +27,7 @@ pub(super) struct AuditAction {
 /// Runs the route, and writes an audit entry if it succeeds.
 pub(super) async fn audit_middleware(
     State(audit): State<AuditAction>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     path: RawPathParams,
     request: Request,
     next: Next,
@@ -53,7 +53,13 @@ pub(super) async fn audit_middleware(
         let AuditAction { admin, action, kind, .. } = audit;
         admin
             .identity
-            .record_audit(ExternalChange { actor: who.actor, action, target_kind: kind, target_name: target, detail })
+            .record_audit(ExternalChange {
+                actor: principal.actor,
+                action,
+                target_kind: kind,
+                target_name: target,
+                detail,
+            })
             .await;
     }
     response
@@ -78,14 +84,14 @@ async fn limits_before(admin: &Admin, model: &str, body: &Value) -> Option<Value
         .filter(|name| !["version", "keep", "degraded_mode"].contains(&name.as_str()));
     for name in changes {
         // A per-second rate replaces a per-minute rate, and vice versa.
-        let twin = match name.as_str() {
+        let other_unit = match name.as_str() {
             "rps" => "rpm",
             "rpm" => "rps",
             "tokens_per_sec" => "tokens_per_min",
             "tokens_per_min" => "tokens_per_sec",
             _ => "",
         };
-        if !before.contains_key(twin) {
+        if !before.contains_key(other_unit) {
             before.entry(name.clone()).or_insert_with(|| 0.into());
         }
     }

@@ -25,13 +25,13 @@ pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, reques
     // The layer around all admin routes has identified the caller already.
     let known = head.extensions.remove::<AdminPrincipal>();
     let is_first_check = known.is_none();
-    let who = match known {
-        Some(who) => Ok(who),
+    let principal = match known {
+        Some(principal) => Ok(principal),
         None => authenticate(&admin, &access, &head, client).await,
     };
-    match who.and_then(|who| who.authorize(Action::Call(&access)).map(|()| who)) {
-        Ok(who) => {
-            head.extensions.insert(who);
+    match principal.and_then(|principal| principal.authorize(Action::Call(&access)).map(|()| principal)) {
+        Ok(principal) => {
+            head.extensions.insert(principal);
             next.run(Request::from_parts(head, body)).await
         }
         Err(error) => {
@@ -87,10 +87,10 @@ async fn authenticate(
     Ok(AdminPrincipal { role, actor, caller: Some(caller), key })
 }
 
-fn address_not_allowed(what: &str, client: Option<IpAddr>, setting: &str) -> AdminError {
+fn address_not_allowed(subject: &str, client: Option<IpAddr>, setting: &str) -> AdminError {
     let address = client.map_or_else(|| "an unknown address".to_owned(), |client| client.to_string());
     AdminError::Forbidden(format!(
-        "{what} cannot be used from {address}. Connect from an allowed network, or ask an admin to change `{setting}`."
+        "{subject} cannot be used from {address}. Connect from an allowed network, or ask an admin to change `{setting}`."
     ))
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn show(State(admin): State<Admin>, _: Input) -> Outcome<Builti
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SetBuiltinPricesRequest>,
 ) -> Outcome<BuiltinPrices> {
     let SetBuiltinPricesRequest { enabled } = input.body().await?;
@@ -72,7 +72,7 @@ pub(super) async fn set(
         // Nodes of earlier releases would keep charging nothing.
         admin.capacity.leader().with_state(|state| require_release("built-in prices", 4, state))?;
     }
-    admin.identity.set_list_prices(enabled, &who.actor).await?;
+    admin.identity.set_list_prices(enabled, &principal.actor).await?;
     reload(&admin).await;
     status(&admin).await
 }

@@ -25,8 +25,8 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<CacheL
     let mut caches = Vec::new();
     for settings in &all {
         let name = find(&admin, &format::scope(settings.scope), None).await.map(|tenant| tenant.name);
-        let (answers, bytes) = sizes.get(&hex::encode(settings.scope.id)).copied().unwrap_or_default();
-        caches.push(ResponseCache { answers, bytes, ..empty_cache(settings, &name.unwrap_or_default()) });
+        let (responses, bytes) = sizes.get(&hex::encode(settings.scope.id)).copied().unwrap_or_default();
+        caches.push(ResponseCache { answers: responses, bytes, ..empty_cache(settings, &name.unwrap_or_default()) });
     }
     Ok(Reply::ok(&CacheList { caches }))
 }
@@ -88,16 +88,16 @@ async fn load_all(admin: &Admin) -> Result<Vec<TenantCacheSettings>, AdminError>
 
 /// Looks up a key or team, and returns its scope, its name and its cache settings, if any.
 async fn lookup(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<TenantCacheSettings>), AdminError> {
-    let wrong = || {
+    let invalid_scope = || {
         AdminError::invalid(
             "scope",
             "Response caching can be set only for an API key or a team. Use `key:NAME` or `team:NAME`.",
         )
     };
-    scope.contains(':').then_some(()).ok_or_else(wrong)?;
+    scope.contains(':').then_some(()).ok_or_else(invalid_scope)?;
     let tenant = find(admin, scope, None).await?;
     if tenant.scope.kind == ScopeKind::User {
-        return Err(wrong());
+        return Err(invalid_scope());
     }
     let settings = load_all(admin).await?.into_iter().find(|settings| settings.scope == tenant.scope);
     Ok((tenant.scope, tenant.name, settings))

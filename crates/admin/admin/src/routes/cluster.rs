@@ -98,35 +98,35 @@ pub(super) async fn transfer(
 /// Drains a node, so that it releases its leased capacity and keeps no new capacity.
 pub(super) async fn drain(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(id): PathName,
     _: Input,
 ) -> Outcome<ClusterStatus> {
-    set_drained(&admin, &who, &id, true).await
+    set_drained(&admin, &principal, &id, true).await
 }
 
 pub(super) async fn undrain(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(id): PathName,
     _: Input,
 ) -> Outcome<ClusterStatus> {
-    set_drained(&admin, &who, &id, false).await
+    set_drained(&admin, &principal, &id, false).await
 }
 
-async fn set_drained(admin: &Admin, who: &AdminPrincipal, id: &str, on: bool) -> Outcome<ClusterStatus> {
-    let change = ClusterChange::Drain { id: parse_node_id(id)?, on, by: who.actor.to_string() };
+async fn set_drained(admin: &Admin, principal: &AdminPrincipal, id: &str, on: bool) -> Outcome<ClusterStatus> {
+    let change = ClusterChange::Drain { id: parse_node_id(id)?, on, by: principal.actor.to_string() };
     apply_change(admin, change).await
 }
 
 /// Fences a dead node, which immediately releases the capacity that it held.
 pub(super) async fn fence(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(id): PathName,
     _: Input,
 ) -> Outcome<ClusterStatus> {
-    apply_change(&admin, ClusterChange::Fence { id: parse_node_id(&id)?, by: who.actor.to_string() }).await
+    apply_change(&admin, ClusterChange::Fence { id: parse_node_id(&id)?, by: principal.actor.to_string() }).await
 }
 
 pub(super) async fn finalize(State(admin): State<Admin>, _: Input) -> Outcome<ClusterStatus> {

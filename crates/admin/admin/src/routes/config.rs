@@ -79,7 +79,7 @@ pub(super) async fn history(State(admin): State<Admin>, _: Input) -> Outcome<Con
 /// Replaces all added models and aliases with those in the request.
 pub(super) async fn apply(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ApplyConfigRequest>,
 ) -> Outcome<ConfigOutcome> {
     let ApplyConfigRequest { models, aliases, dry_run, version } = input.large_body(BODY_MAX).await?;
@@ -95,7 +95,7 @@ pub(super) async fn apply(
                 ),
             ));
         };
-        let over_file = table.remove(OVERRIDE_KEY).is_some_and(|over| over == true);
+        let over_file = table.remove(OVERRIDE_KEY).is_some_and(|flag| flag == true);
         all.models.insert(name, AddedModel { over_file, fields: table });
     }
     for (alias, model) in aliases {
@@ -110,13 +110,13 @@ pub(super) async fn apply(
     }
     let named = all.models.iter().flat_map(|(name, model)| specified_keys(name, &model.fields)).collect();
     let edit = ModelEdit { edit: model_edits::replace(all)?, named };
-    apply_edit(&admin, who, edit, version, dry_run, ("config.apply", "all")).await
+    apply_edit(&admin, principal, edit, version, dry_run, ("config.apply", "all")).await
 }
 
 /// Restores an earlier version by creating a new version with the same contents.
 pub(super) async fn rollback(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<RollBackConfigRequest>,
 ) -> Outcome<ConfigOutcome> {
     let RollBackConfigRequest { to, dry_run } = input.body().await?;
@@ -142,12 +142,12 @@ pub(super) async fn rollback(
         })?;
         Ok(())
     });
-    apply_edit(&admin, who, edit.into(), None, dry_run, ("config.rollback", &to.to_string())).await
+    apply_edit(&admin, principal, edit.into(), None, dry_run, ("config.rollback", &to.to_string())).await
 }
 
 async fn apply_edit(
     admin: &Admin,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     edit: ModelEdit,
     version: Option<u64>,
     dry_run: bool,
@@ -166,7 +166,7 @@ async fn apply_edit(
         admin.settings.models.sync_status().await.0
     } else {
         let detail = json!({ "changes": changes.len() });
-        commit_change(admin, who, edit, version, audit_subject, detail).await?
+        commit_change(admin, principal, edit, version, audit_subject, detail).await?
     };
     Ok(Reply::ok(&ConfigOutcome { version, dry_run, changes }))
 }

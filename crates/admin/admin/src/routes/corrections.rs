@@ -64,12 +64,17 @@ pub(super) async fn preview(
     prices: PriceHistory,
     new: StoredPrice,
 ) -> Result<PriceCorrectionPreview, StoreError> {
-    let own = admin.clone();
+    let task_admin = admin.clone();
     let changes = admin.identity.report(ReportSize::Sum, move |_| async move {
-        let other_names = |model: &str| other_names(&own, model);
-        Corrector { identity: &own.identity, calendar: &own.quotas.calendar, prices, other_names: &other_names }
-            .preview(&new)
-            .await
+        let other_names = |model: &str| other_names(&task_admin, model);
+        Corrector {
+            identity: &task_admin.identity,
+            calendar: &task_admin.quotas.calendar,
+            prices,
+            other_names: &other_names,
+        }
+        .preview(&new)
+        .await
     });
     let changes = changes.await?;
     let mut budgets = Budgets::new(&admin.identity);
@@ -173,12 +178,12 @@ async fn reprice_usage(admin: &Admin) -> jobs::Outcome {
         identity.while_up(async { Ok(corrector.run(due).await) }).await??;
     }
     loop {
-        let taken = identity.while_up(corrections::take_budget_changes(database)).await?;
-        if taken.is_empty() {
+        let budget_changes = identity.while_up(corrections::take_budget_changes(database)).await?;
+        if budget_changes.is_empty() {
             return Ok(());
         }
-        if !propose_corrections(admin, &taken).await {
-            while corrections::return_budget_changes(database, &taken).await.is_err() {
+        if !propose_corrections(admin, &budget_changes).await {
+            while corrections::return_budget_changes(database, &budget_changes).await.is_err() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             return Err("the cluster did not accept the corrected budgets".into());
@@ -187,12 +192,17 @@ async fn reprice_usage(admin: &Admin) -> jobs::Outcome {
 }
 
 /// Proposes budget corrections to the ledger. Returns `false` only if it is certain that none of them was applied.
-async fn propose_corrections(admin: &Admin, taken: &[(BudgetWindow, i64)]) -> bool {
+async fn propose_corrections(admin: &Admin, budget_changes: &[(BudgetWindow, i64)]) -> bool {
     let mut budgets = Budgets::new(&admin.identity);
     let mut ops = Vec::new();
-    for (of, delta) in taken {
-        let Ok(limits) = budgets.limits(of).await else { return false };
-        ops.extend(limits.map(|limits| Op::RepriceQuota { limits, kind: of.kind, window: of.window, delta: *delta }));
+    for (window, delta) in budget_changes {
+        let Ok(limits) = budgets.limits(window).await else { return false };
+        ops.extend(limits.map(|limits| Op::RepriceQuota {
+            limits,
+            kind: window.kind,
+            window: window.window,
+            delta: *delta,
+        }));
     }
     match admin.capacity.leader().propose(ops).await {
         Ok(_) => true,

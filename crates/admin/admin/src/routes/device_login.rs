@@ -116,7 +116,7 @@ pub(super) async fn token(
 /// Approves a device login for a signed-in user. The device login lasts as long as the user's sign-in.
 pub(super) async fn approve(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ApproveDeviceRequest>,
 ) -> Outcome<DeviceApproval> {
     let ApproveDeviceRequest { code } = input.body().await?;
@@ -127,7 +127,7 @@ pub(super) async fn approve(
             "Enter the 12-letter code that `gateway login` or your application shows.",
         ));
     }
-    let ends_at = who.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
-    admin.identity.allow_device(&code, user_id(&who)?, ends_at).await?;
+    let ends_at = principal.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
+    admin.identity.allow_device(&code, user_id(&principal)?, ends_at).await?;
     Ok(Reply::ok(&DeviceApproval { ends_at: store::format::rfc3339(ends_at) }))
 }

@@ -24,7 +24,7 @@ const DEFAULT_REJECTIONS: u64 = 50;
 /// Returns the findings of all nodes. Every node is queried, because only a node that called a provider knows why it
 /// failed, and only a node with queued requests knows that a model is at capacity.
 pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<DoctorReport> {
-    let own = local_findings(&admin.app).await;
+    let local = local_findings(&admin.app).await;
     let leader = admin.capacity.leader();
     let (access, prices, others, cluster) = tokio::join!(
         super::access_findings::findings(&admin),
@@ -32,7 +32,7 @@ pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<Do
         peers::query_all(leader, FindingsCall, PEER_TIMEOUT),
         cluster_findings::collect(leader)
     );
-    let mut found = merge(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
+    let mut found = merge(local, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
     found.extend(cluster.into_iter().chain(access).chain(prices));
     found.sort_by(|a, b| a.rank().cmp(&b.rank()));
     Ok(Reply::ok(&DoctorReport {
@@ -52,8 +52,8 @@ pub(super) async fn list_rejections(
         Some(key) => admin.identity.key(&KeyRef::parse(key)?).await.ok().map(|key| key.caller.key_id),
         None => None,
     };
-    let most = usize::try_from(limit.unwrap_or(DEFAULT_REJECTIONS)).unwrap_or(usize::MAX);
-    let filter = RejectionFilter { id, key, key_id, reason, most };
+    let count_max = usize::try_from(limit.unwrap_or(DEFAULT_REJECTIONS)).unwrap_or(usize::MAX);
+    let filter = RejectionFilter { id, key, key_id, reason, most: count_max };
     Ok(Reply::ok(&if all_nodes {
         rejections::collect_cluster(&admin.app, admin.capacity.leader(), &filter).await
     } else {

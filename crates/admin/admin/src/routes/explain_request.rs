@@ -37,33 +37,35 @@ enum Viewer {
 }
 
 impl Viewer {
-    fn can_view(self, who: decisions::CallerIds) -> bool {
+    fn can_view(self, request_caller: decisions::CallerIds) -> bool {
         match self {
             Self::Admin => true,
-            Self::Lead(team) => who.team == Some(team),
+            Self::Lead(team) => request_caller.team == Some(team),
             // End users share a key, and see only their own requests.
-            Self::Caller(own) if own.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
-                who.user == own.user
+            Self::Caller(viewer) if viewer.user.is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user()) => {
+                request_caller.user == viewer.user
             }
-            Self::Caller(own) => who.key == own.key || who.user.is_some() && who.user == own.user,
+            Self::Caller(viewer) => {
+                request_caller.key == viewer.key || request_caller.user.is_some() && request_caller.user == viewer.user
+            }
         }
     }
 }
 
 pub(super) async fn explain_any(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<ExplainRequestQuery>,
 ) -> Outcome<RequestExplanation> {
-    explain_for(&admin, who.team()?.map_or(Viewer::Admin, Viewer::Lead), input.query()?).await
+    explain_for(&admin, principal.team()?.map_or(Viewer::Admin, Viewer::Lead), input.query()?).await
 }
 
 pub(super) async fn explain_own(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<ExplainRequestQuery>,
 ) -> Outcome<RequestExplanation> {
-    let mut caller = who.caller.ok_or(AdminError::Unauthorized)?;
+    let mut caller = principal.caller.ok_or(AdminError::Unauthorized)?;
     if let Some(name) = caller.end_user_source().and_then(|header| input.head.headers.get(header)) {
         let end_user = admin.identity.caller_for_end_user(&caller, &String::from_utf8_lossy(name.as_bytes())).await;
         caller = end_user.map_err(|error| AdminError::Forbidden(error.to_string()))?;
@@ -165,8 +167,8 @@ async fn find_near(
             ));
         }
     };
-    let found = RequestHistory::find_near(&admin.identity, at_us, |who| {
-        viewer.can_view(who) && (key.is_none() || who.key == key)
+    let found = RequestHistory::find_near(&admin.identity, at_us, |caller| {
+        viewer.can_view(caller) && (key.is_none() || caller.key == key)
     })
     .await?;
     found.ok_or_else(|| {
@@ -266,7 +268,7 @@ fn explain_limit(limit: &ReachedLimit, entry: &Entry, names: &BTreeMap<Scope, St
         _ => limit.scope().map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
     };
     let LimitDescription { of, counts, most, per_s, is_providers, in_words } = describe_limit(limit, &owner);
-    let (used, held) = quota_usage(limit, entry).unzip();
+    let (used, reserved) = quota_usage(limit, entry).unzip();
     LimitExplanation {
         of: Some(of),
         in_words,
@@ -275,13 +277,13 @@ fn explain_limit(limit: &ReachedLimit, entry: &Entry, names: &BTreeMap<Scope, St
         per_s: per_s.map_or(Patch::Clear, Patch::Set),
         is_providers: Some(is_providers),
         used,
-        held,
+        held: reserved,
     }
 }
 
 /// Describes a model's limit to a caller, who may not see its size.
 fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<String>) -> LimitExplanation {
-    let (used, held) = quota_usage(limit, entry).unzip();
+    let (used, reserved) = quota_usage(limit, entry).unzip();
     LimitExplanation {
         of: model,
         in_words: "the model was at capacity".to_owned(),
@@ -290,7 +292,7 @@ fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<Strin
         per_s: Patch::Keep,
         is_providers: None,
         used,
-        held,
+        held: reserved,
     }
 }
 

@@ -26,7 +26,7 @@ const BODY_MAX: usize = 16 << 20;
 
 pub(super) async fn record_spend(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<RecordExternalSpendRequest>,
 ) -> Outcome<ExternalSpendResult> {
     let RecordExternalSpendRequest { rows } = input.large_body(BODY_MAX).await?;
@@ -36,13 +36,14 @@ pub(super) async fn record_spend(
         let ExternalSpend { scope, quota, period, nano_usd: spent } = parse_row(row)?;
         let period = period.unwrap_or_default();
         let kind = parse_quota("quota", &quota)?;
-        let tenant = find(&admin, &scope, Some(&who)).await?;
+        let tenant = find(&admin, &scope, Some(&principal)).await?;
         if tenant.limits.quota(kind) == 0 {
             without_quota.push(scope);
             continue;
         }
-        let place = format!("{} {quota}", format::scope(tenant.scope));
-        let before = admin.identity.external_spend(&place).await?.filter(|(of, _)| *of == period);
+        let spend_key = format!("{} {quota}", format::scope(tenant.scope));
+        let before =
+            admin.identity.external_spend(&spend_key).await?.filter(|(stored_period, _)| *stored_period == period);
         let before = before.map_or(0, |(_, spent)| spent);
         if spent == before {
             continue;
@@ -50,14 +51,14 @@ pub(super) async fn record_spend(
         let delta = i64::try_from(spent).unwrap_or(i64::MAX) - i64::try_from(before).unwrap_or(i64::MAX);
         // This idempotency key detects a request that was interrupted after the ledger was updated, so that it is not
         // counted twice.
-        let once = IdempotentRequest::new(
+        let idempotency = IdempotentRequest::new(
             "spent elsewhere",
-            &format!("{place} {period} {before}"),
+            &format!("{spend_key} {period} {before}"),
             spent.to_string().as_bytes(),
         );
         let limits = tenant.limits.tenant(tenant.scope, tenant.version);
-        adjust_once(&admin, &who, &once, limits, kind, delta).await?;
-        admin.identity.record_external_spend(&place, &period, spent).await?;
+        adjust_once(&admin, &principal, &idempotency, limits, kind, delta).await?;
+        admin.identity.record_external_spend(&spend_key, &period, spent).await?;
         counted += 1;
     }
     if counted > 0 {
@@ -66,7 +67,7 @@ pub(super) async fn record_spend(
         let target_name = String::new();
         admin
             .identity
-            .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
+            .record_audit(ExternalChange { actor: principal.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
     Ok(Reply::ok(&ExternalSpendResult { counted, without_quota }))

@@ -82,9 +82,9 @@ fn last_field(bytes: &[u8]) -> Option<String> {
             b'"' => {
                 let mut is_escaped = false;
                 let end = rest.find(|(_, byte)| {
-                    let ends = **byte == b'"' && !is_escaped;
+                    let is_closing_quote = **byte == b'"' && !is_escaped;
                     is_escaped = **byte == b'\\' && !is_escaped;
-                    ends
+                    is_closing_quote
                 });
                 let Some((end, _)) = end else { break };
                 if is_name {

@@ -40,7 +40,7 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<Guardr
 /// Updates the given fields of a rule. For the name `all`, sets the mode of every rule.
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     mut input: BodyInput<SetGuardrailRequest>,
 ) -> Outcome<GuardrailList> {
@@ -51,7 +51,7 @@ pub(super) async fn set(
     let given = RuleFields::parse(rule, scope)?;
     if given.has_service() {
         // Configuring an external service sends it all users' text, as well as secrets of the nodes.
-        who.require_root(ROOT_ONLY_MESSAGE)?;
+        principal.require_root(ROOT_ONLY_MESSAGE)?;
     }
     let mut detail = given.audit_detail();
     if let Some(unreadable) = unreadable {
@@ -68,14 +68,14 @@ pub(super) async fn set(
         }
         require_unreadable_policy(rules)
     };
-    let change = RuleChange { edit: Box::new(edit), version, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.set", name, detail).await
+    let change = RuleChange { edit: Box::new(edit), version, by: principal.actor.to_string() };
+    commit_change(&admin, principal, change, "firewall.set", name, detail).await
 }
 
 /// Deletes a custom rule, or resets a built-in rule. The name `all` resets everything.
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<GuardrailList> {
@@ -88,14 +88,14 @@ pub(super) async fn remove(
         rules.rules.remove(&rule).ok_or_else(|| AdminError::not_found("guardrail", &rule))?;
         Ok(rules)
     };
-    let change = RuleChange { edit: Box::new(edit), version: None, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.remove", name, json!({})).await
+    let change = RuleChange { edit: Box::new(edit), version: None, by: principal.actor.to_string() };
+    commit_change(&admin, principal, change, "firewall.remove", name, json!({})).await
 }
 
 /// Updates the settings that apply to all rules.
 pub(super) async fn settings(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<UpdateGuardrailSettingsRequest>,
 ) -> Outcome<GuardrailList> {
     let UpdateGuardrailSettingsRequest { version, unreadable, trusted_tools, coding_agent, no_coding_agent } =
@@ -129,39 +129,44 @@ pub(super) async fn settings(
         }
         Ok(rules)
     };
-    let change = RuleChange { edit: Box::new(edit), version, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.settings", "settings".to_owned(), detail).await
+    let change = RuleChange { edit: Box::new(edit), version, by: principal.actor.to_string() };
+    commit_change(&admin, principal, change, "firewall.settings", "settings".to_owned(), detail).await
 }
 
 /// Restores the rules from before the last change. A second undo applies that change again.
 pub(super) async fn undo(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<UndoGuardrailChangeRequest>,
 ) -> Outcome<GuardrailList> {
     let UndoGuardrailChangeRequest { version } = input.body().await?;
     let version = expected_version(version, &input.head.headers)?;
-    let by_root = who.clone();
+    let by_root = principal.clone();
     let edit = move |now: &BaseRules| {
         let problem = "There is no guardrail change to undo, because no earlier version of the guardrail settings is \
              stored."
             .to_owned();
         let before = now.before.clone();
         let before = before.ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem })?;
-        let holds = |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
-        if before.rules.iter().any(|(name, rule)| rule.finds.service().is_some() && holds(name) != Some(&rule.finds)) {
+        let current_detector =
+            |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
+        if before
+            .rules
+            .iter()
+            .any(|(name, rule)| rule.finds.service().is_some() && current_detector(name) != Some(&rule.finds))
+        {
             by_root.require_root(ROOT_ONLY_MESSAGE)?;
         }
         Ok(before)
     };
-    let change = RuleChange { edit: Box::new(edit), version, by: who.actor.to_string() };
-    commit_change(&admin, who, change, "firewall.undo", ALL_RULES.to_owned(), json!({})).await
+    let change = RuleChange { edit: Box::new(edit), version, by: principal.actor.to_string() };
+    commit_change(&admin, principal, change, "firewall.undo", ALL_RULES.to_owned(), json!({})).await
 }
 
 /// Applies a change, writes the audit entry, and responds with the affected rules.
 async fn commit_change(
     admin: &Admin,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     change: RuleChange,
     action: &str,
     name: String,
@@ -170,7 +175,7 @@ async fn commit_change(
     let state = admin.settings.rules.change(change).await?;
     detail["version"] = state.version.into();
     let note = ExternalChange {
-        actor: who.actor,
+        actor: principal.actor,
         action: action.to_owned(),
         target_kind: "firewall",
         target_name: name.clone(),

@@ -66,9 +66,9 @@ pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStat
 /// nodes that did not respond.
 async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -> (Vec<GuardrailExample>, Vec<u64>) {
     let mut all = admin.app.firewall.examples.all();
-    let mut silent = Vec::new();
+    let mut unresponsive = Vec::new();
     for (node, examples) in peers::query_all(admin.capacity.leader(), GuardrailExamplesCall, PEER_TIMEOUT).await {
-        silent.extend(examples.is_none().then_some(node));
+        unresponsive.extend(examples.is_none().then_some(node));
         all.extend(examples.into_iter().flatten());
     }
     all.retain(|example| hours.contains(&(example.at_us / HOUR_US)));
@@ -96,7 +96,7 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -
         text: example.text.clone(),
         at: rfc3339(example.at_us),
     });
-    (examples.collect(), silent)
+    (examples.collect(), unresponsive)
 }
 
 /// Combines the counts of each rule's modes. `owner` is the key or team that the counts belong to.

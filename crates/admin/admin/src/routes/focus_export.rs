@@ -49,7 +49,7 @@ fn as_csv(
     let mut periods: HashMap<&str, [String; 4]> = HashMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
         let [day, team, key, model, provider, tag] = &row.of[..] else { continue };
-        let name = |place: usize| row.names[place].as_deref().unwrap_or_default();
+        let name = |index: usize| row.names[index].as_deref().unwrap_or_default();
         let [day, day_end, month, month_end] = &*periods.entry(day).or_insert_with(|| bounds(day, calendar));
         let cost = decimal(row.sum.cost_nano_usd.into(), 9);
         let tags = if tag.is_empty() { "{}".to_owned() } else { json!({ "tag": tag }).to_string() };

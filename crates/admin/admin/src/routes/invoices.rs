@@ -33,7 +33,8 @@ pub(super) async fn compare(
     let (_, host, own_zone) =
         known.ok_or_else(|| AdminError::invalid("vendor", "must be `openai`, `anthropic` or `google`"))?;
     let time_zone = time_zone.unwrap_or_else(|| own_zone.to_owned());
-    let calendar = Calendar::for_zone(&time_zone).map_err(|why| AdminError::invalid("time_zone", why.to_string()))?;
+    let calendar =
+        Calendar::for_zone(&time_zone).map_err(|problem| AdminError::invalid("time_zone", problem.to_string()))?;
     let span = days
         .keys()
         .next()
@@ -95,8 +96,8 @@ fn group_by_day(lines: Vec<InvoiceLine>) -> Result<BTreeMap<Date, Vec<InvoiceLin
 fn targets_on_host(admin: &Admin, host: &str) -> Vec<String> {
     let configured = admin.app.pools.served_config();
     let targets = configured.served.pools().flat_map(|(label, pool)| pool.targets(label));
-    let is_there = |url: &str| url.split('/').nth(2).is_some_and(|own| own.ends_with(host));
-    targets.filter(|target| is_there(&target.base_url)).map(|target| target.name.clone()).collect()
+    let is_on_host = |url: &str| url.split('/').nth(2).is_some_and(|url_host| url_host.ends_with(host));
+    targets.filter(|target| is_on_host(&target.base_url)).map(|target| target.name.clone()).collect()
 }
 
 /// Returns the upstream name that a target currently uses for a model.

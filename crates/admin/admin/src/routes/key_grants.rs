@@ -12,23 +12,23 @@ pub(super) fn sets_priority(change: &KeyChange) -> bool {
 }
 
 /// Returns the delegation of a new key. An inherited priority comes from the team's member priority, and is not a grant.
-pub(super) fn for_new_key(admin: &Admin, who: &AdminPrincipal, inherits_priority: bool) -> Delegation {
+pub(super) fn for_new_key(admin: &Admin, principal: &AdminPrincipal, inherits_priority: bool) -> Delegation {
     let default_priority = Priority(admin.default_priority);
     let fallback_priority = inherits_priority.then_some(default_priority);
-    let delegation = Delegation { creator: Some(who.role), fallback_priority, ..Delegation::default() };
-    delegation.restricted_to(who.role, default_priority)
+    let delegation = Delegation { creator: Some(principal.role), fallback_priority, ..Delegation::default() };
+    delegation.restricted_to(principal.role, default_priority)
 }
 
 /// Adds the key's new delegation to a change.
 pub(super) fn for_change(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     key: &Key,
     change: &mut KeyChange,
 ) -> Result<(), AdminError> {
     let default_priority = Priority(admin.default_priority);
     let mut delegation = key.delegation;
-    let is_admin = who.role.is_admin();
+    let is_admin = principal.role.is_admin();
     let changes_owner = change.user.is_some() || change.team.is_some();
     if change.models.is_some() {
         delegation.models_bounded = !is_admin;
@@ -44,16 +44,16 @@ pub(super) fn for_change(
     if is_admin {
         let confirms_rights = delegation.creator.is_none() && (change.models.is_some() || sets_priority(change));
         if changes_owner || confirms_rights {
-            delegation.creator = Some(who.role);
+            delegation.creator = Some(principal.role);
         }
         delegation.team_fixed &= change.team.is_none();
         if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Admin)) {
-            delegation.role_limit = Some(who.role).filter(|role| *role != Role::RootAdmin);
+            delegation.role_limit = Some(principal.role).filter(|role| *role != Role::RootAdmin);
         }
     } else if changes_owner {
-        who.authorize(Action::ReissueKey(key, default_priority))?;
-        delegation = delegation.restricted_to(who.role, default_priority);
-        change.team = Some(who.team()?);
+        principal.authorize(Action::ReissueKey(key, default_priority))?;
+        delegation = delegation.restricted_to(principal.role, default_priority);
+        change.team = Some(principal.team()?);
     }
     if delegation != key.delegation {
         change.delegation = Some(delegation);
@@ -66,7 +66,7 @@ pub(super) fn for_change(
 /// Restricts a key before its new secret is returned. `team` is the team that the key must stay in.
 pub(super) async fn restrict(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     key: &Key,
     delegation: Delegation,
     team: Option<[u8; 16]>,
@@ -80,6 +80,6 @@ pub(super) async fn restrict(
         version: Some(key.version),
         ..KeyChange::default()
     };
-    admin.identity.update_key(&KeyRef::Id(key.caller.key_id), &change, &who.actor).await?;
+    admin.identity.update_key(&KeyRef::Id(key.caller.key_id), &change, &principal.actor).await?;
     Ok(())
 }

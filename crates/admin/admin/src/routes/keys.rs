@@ -32,31 +32,32 @@ const OVERLAP_S: u64 = 24 * 3_600;
 
 pub(super) async fn create(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<CreateKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
     let (CreateKeyRequest { name, settings }, bytes) = input.body_with_bytes().await?;
-    let once = who.idempotency_token(&input.head.headers, "keys", &bytes)?;
-    if let Some(reply) = replay_response(&admin, once.as_ref()).await? {
+    let idempotency = principal.idempotency_token(&input.head.headers, "keys", &bytes)?;
+    if let Some(reply) = replay_response(&admin, idempotency.as_ref()).await? {
         return Ok(reply);
     }
-    let mut change = parse_settings(&admin, &who, None, settings).await?;
-    if let Some(own) = who.team()? {
-        // A lead's key stays in her team, whichever teams its user has or joins.
-        change.team = Some(Some(own));
+    let mut change = parse_settings(&admin, &principal, None, settings).await?;
+    if let Some(own_team) = principal.team()? {
+        // A key that a team lead creates stays in the lead's team, whichever teams its user has or joins.
+        change.team = Some(Some(own_team));
     }
     let team = effective_team(&admin, change.team.flatten(), change.user.flatten()).await?;
     let has_team_priority = team.as_ref().is_some_and(|team| team.members.priority.is_some());
-    let delegation = key_grants::for_new_key(&admin, &who, has_team_priority && !key_grants::sets_priority(&change));
+    let delegation =
+        key_grants::for_new_key(&admin, &principal, has_team_priority && !key_grants::sets_priority(&change));
     if let Some(team) = team {
         member_keys::apply_defaults(&mut change, &team.members);
-        if who.team()?.is_some() {
+        if principal.team()?.is_some() {
             member_keys::check_team_bounds(&admin, &team, &change)?;
         }
     }
     let mut notes = model_warnings(&admin, change.models.as_deref());
     let new = new_key(&admin, &name, change, delegation);
-    let (key, secret) = admin.identity.create_key(&new, once.as_ref(), &who.actor).await?;
+    let (key, secret) = admin.identity.create_key(&new, idempotency.as_ref(), &principal.actor).await?;
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
     Ok(Reply::with_status(StatusCode::CREATED, &with_secret(ApiKey { notes, ..view(&key) }, secret.expose())))
 }
@@ -66,10 +67,10 @@ pub(super) async fn create(
 /// Only the first response contained the plaintext key. A client that lost that response must rotate the key.
 pub(super) async fn replay_response(
     admin: &Admin,
-    once: Option<&IdempotentRequest>,
+    idempotency: Option<&IdempotentRequest>,
 ) -> Result<Option<Reply<KeyWithSecret>>, AdminError> {
-    let Some(once) = once else { return Ok(None) };
-    let Some(id) = admin.identity.find_completed(once).await? else { return Ok(None) };
+    let Some(idempotency) = idempotency else { return Ok(None) };
+    let Some(id) = admin.identity.find_completed(idempotency).await? else { return Ok(None) };
     Ok(Some(Reply::ok(&KeyWithSecret { key: None, details: view(&find(admin, &id).await?) })))
 }
 
@@ -80,37 +81,37 @@ pub(super) async fn find(admin: &Admin, reference: &str) -> Result<Key, AdminErr
 
 pub(super) async fn update(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     mut input: BodyInput<UpdateKeyRequest>,
 ) -> Outcome<ApiKey> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
     let current = find(&admin, &reference).await?;
-    permissions::change_key(&admin, &who, &current).await?;
+    permissions::change_key(&admin, &principal, &current).await?;
     let UpdateKeyRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
-    let mut change = KeyChange { name, version, ..parse_settings(&admin, &who, Some(&current), settings).await? };
+    let mut change = KeyChange { name, version, ..parse_settings(&admin, &principal, Some(&current), settings).await? };
     if current.is_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
         return Err(AdminError::invalid(
             "id",
             "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
         ));
     }
-    if let Some(own) = who.team()? {
+    if let Some(own_team) = principal.team()? {
         if current.is_sign_in() && change.team.is_some() {
-            who.require_root("Only an admin can change the team of a sign-in key.")?;
+            principal.require_root("Only an admin can change the team of a sign-in key.")?;
         }
-        let team = effective_team(&admin, Some(own), None).await?;
+        let team = effective_team(&admin, Some(own_team), None).await?;
         team.map_or(Ok(()), |team| member_keys::check_team_bounds(&admin, &team, &change))?;
     }
-    time_rules::check_keep(&who, keep)?;
+    time_rules::check_keep(&principal, keep)?;
     let mut notes = model_warnings(&admin, change.models.as_deref());
     let id = current.caller.key_id;
     let sets_priority = change.priority.is_some() || change.tier.is_some();
-    key_grants::for_change(&admin, &who, &current, &mut change)?;
-    let key = admin.identity.update_key(&KeyRef::Id(id), &change, &who.actor).await?;
-    time_rules::pin_limits(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &who)
+    key_grants::for_change(&admin, &principal, &current, &mut change)?;
+    let key = admin.identity.update_key(&KeyRef::Id(id), &change, &principal.actor).await?;
+    time_rules::pin_limits(&admin, Scope { kind: ScopeKind::Key, id }, &change.limits, sets_priority, keep, &principal)
         .await?;
     notes.extend(unpriced::note_for_key(&admin, &key.caller));
     Ok(Reply::ok(&ApiKey { notes, ..view(&key) }))
@@ -118,16 +119,16 @@ pub(super) async fn update(
 
 pub(super) async fn rotate(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     input: BodyInput<RotateKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
-    let rotation = Rotation::read(&who, &reference, input).await?;
+    let rotation = Rotation::read(&principal, &reference, input).await?;
     if let Some(response) = replay_response(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
     let current = find(&admin, &reference).await?;
-    permissions::change_key(&admin, &who, &current).await?;
+    permissions::change_key(&admin, &principal, &current).await?;
     if current.is_sign_in() {
         return Err(AdminError::invalid(
             "id",
@@ -135,10 +136,10 @@ pub(super) async fn rotate(
         ));
     }
     let default_priority = Priority(admin.default_priority);
-    who.authorize(Action::ReissueKey(&current, default_priority))?;
-    let delegation = current.delegation.restricted_to(who.role, default_priority);
-    key_grants::restrict(&admin, &who, &current, delegation, who.team()?).await?;
-    rotate_secret(&admin, &who, &current, rotation).await
+    principal.authorize(Action::ReissueKey(&current, default_priority))?;
+    let delegation = current.delegation.restricted_to(principal.role, default_priority);
+    key_grants::restrict(&admin, &principal, &current, delegation, principal.team()?).await?;
+    rotate_secret(&admin, &principal, &current, rotation).await
 }
 
 /// A request to rotate a key.
@@ -149,27 +150,27 @@ pub(super) struct Rotation {
 
 impl Rotation {
     pub(super) async fn read(
-        who: &AdminPrincipal,
+        principal: &AdminPrincipal,
         reference: &str,
         mut input: BodyInput<RotateKeyRequest>,
     ) -> Result<Self, AdminError> {
         let (RotateKeyRequest { overlap_s }, bytes) = input.body_with_bytes().await?;
-        let once = who.idempotency_token(&input.head.headers, &format!("rotate {reference}"), &bytes)?;
-        Ok(Self { once, overlap_s: overlap_s.unwrap_or(OVERLAP_S) })
+        let idempotency = principal.idempotency_token(&input.head.headers, &format!("rotate {reference}"), &bytes)?;
+        Ok(Self { once: idempotency, overlap_s: overlap_s.unwrap_or(OVERLAP_S) })
     }
 }
 
 /// Gives a key a new secret. The caller has authorized this.
 pub(super) async fn rotate_secret(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     current: &Key,
     Rotation { once, overlap_s }: Rotation,
 ) -> Outcome<KeyWithSecret> {
     let until = cluster_wall_us() + overlap_s * 1_000_000;
     let id = KeyRef::Id(current.caller.key_id);
     let before = if overlap_s == 0 { admin.identity.secrets(&id).await?.1 } else { Vec::new() };
-    let (key, secret) = admin.identity.rotate_key(&id, until, once.as_ref(), &who.actor).await?;
+    let (key, secret) = admin.identity.rotate_key(&id, until, once.as_ref(), &principal.actor).await?;
     if !before.is_empty() {
         // The ledger also receives this revocation through the database, but all nodes must reject the old secrets
         // immediately.
@@ -185,14 +186,14 @@ pub(super) async fn rotate_secret(
 
 pub(super) async fn list(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<ListKeysQuery>,
 ) -> Outcome<KeyList> {
     let ListKeysQuery { revoked, after, find, used } = input.query()?;
     let part = find.unwrap_or_default();
     let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
-    let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: who.team()?, user: None }).await?;
+    let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: principal.team()?, user: None }).await?;
     let fullest = |key: &Key| {
         let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
         quotas::fullest_quota(&admin, &key.limits.tenant(scope, key.version), &key.model_quotas)
@@ -206,12 +207,12 @@ pub(super) async fn list(
 
 pub(super) async fn show(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<ApiKey> {
     let key = find(&admin, &reference).await?;
-    who.require_view(key.caller.team)?;
+    principal.require_view(key.caller.team)?;
     let mut views = [view(&key)];
     fill_last_used(&admin, &mut views).await;
     Ok(Reply::ok(&views[0]))
@@ -229,26 +230,26 @@ async fn fill_last_used(admin: &Admin, keys: &mut [ApiKey]) {
 
 pub(super) async fn revoke(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<KeyRevocation> {
     let reference = KeyRef::parse(&name)?;
     let (id, expires_at, hashes) = match (admin.identity.key_to_revoke(&reference).await, &reference) {
         (Ok((caller, hashes)), _) => {
-            who.authorize(Action::ChangeKey(&caller))?;
-            // A lead can revoke her team's keys during a database outage, when these details are unknown.
-            if who.role == Role::TeamLead
+            principal.authorize(Action::ChangeKey(&caller))?;
+            // A lead can revoke the team's keys during a database outage, when these details are unknown.
+            if principal.role == Role::TeamLead
                 && let Ok(key) = admin.identity.key(&KeyRef::Id(caller.key_id)).await
             {
-                permissions::change_key(&admin, &who, &key).await?;
-                who.authorize(Action::RevokeKey(&key))?;
+                permissions::change_key(&admin, &principal, &key).await?;
+                principal.authorize(Action::RevokeKey(&key))?;
             }
             (caller.key_id, caller.expires_at, hashes)
         }
         // The ledger needs only the key's ID.
         (Err(StoreError::Down(_)), KeyRef::Id(id)) => {
-            who.require_root(
+            principal.require_root(
                 "While the database is unavailable, only a root_admin can revoke a key that the gateway has not \
                  cached.",
             )?;
@@ -256,13 +257,13 @@ pub(super) async fn revoke(
         }
         (Err(error), _) => return Err(AdminError::with_name(&name)(error)),
     };
-    revoke_everywhere(&admin, who, id, expires_at, &hashes).await
+    revoke_everywhere(&admin, principal, id, expires_at, &hashes).await
 }
 
 /// Revokes a key in the cluster and in the database. The caller has authorized this.
 pub(super) async fn revoke_everywhere(
     admin: &Admin,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     id: [u8; 16],
     expires_at: Option<u64>,
     hashes: &[KeyHash],
@@ -272,10 +273,10 @@ pub(super) async fn revoke_everywhere(
     // Revoke in the ledger first. It takes precedence over every store, regardless of what happens to the stores.
     admin.keys.revoke(secrets.chain([key]).collect(), expires_at).await?;
     admin.identity.drop_revoked();
-    match admin.identity.revoke_key(&KeyRef::Id(id), &who.actor).await {
+    match admin.identity.revoke_key(&KeyRef::Id(id), &principal.actor).await {
         Ok(key) => Ok(Reply::ok(&KeyRevocation { details: Some(view(&key)), pending: None })),
         Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => {
-            admin.identity.revoke_later(id, who.actor);
+            admin.identity.revoke_later(id, principal.actor);
             let revoked_at = rfc3339(cluster_wall_us());
             let pending = PendingRevocation { id: hex::encode(id), revoked_at, pending: "database".to_owned() };
             Ok(Reply::ok(&KeyRevocation { details: None, pending: Some(pending) }))

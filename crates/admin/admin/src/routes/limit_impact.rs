@@ -62,7 +62,7 @@ pub(super) async fn show(State(admin): State<Admin>, input: Input<ImpactSelectio
 
 pub(super) async fn refund(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ImpactSelection>,
 ) -> Outcome<ImpactReport> {
     let (refund, earlier) = read(&admin, input.body().await?).await?;
@@ -83,13 +83,13 @@ pub(super) async fn refund(
     }
     // Spawn a task so that the refund continues if the client disconnects. It must not stop between the claim and the
     // ledger update.
-    let done = tokio::spawn(apply_refund(admin, who, refund, amounts)).await;
+    let done = tokio::spawn(apply_refund(admin, principal, refund, amounts)).await;
     done.map_err(|_| AdminError::Internal)?.map(|()| Reply::ok(&report))
 }
 
 async fn apply_refund(
     admin: Admin,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     refund: Repair,
     amounts: Vec<(TenantLimits, QuotaKind, i64)>,
 ) -> Result<(), AdminError> {
@@ -101,7 +101,7 @@ async fn apply_refund(
                 .to_owned(),
         ));
     }
-    if let Err(error) = admin.quotas.adjust_all(&amounts, &who.actor.to_string()).await {
+    if let Err(error) = admin.quotas.adjust_all(&amounts, &principal.actor.to_string()).await {
         if !matches!(error, AdminError::Indeterminate(_))
             && let Err(cause) = identity.while_up(decisions::delete_repair(database, refund.number)).await
         {
@@ -115,7 +115,7 @@ async fn apply_refund(
     let action = "damage.repair".to_owned();
     identity
         .record_audit(ExternalChange {
-            actor: who.actor,
+            actor: principal.actor,
             action,
             target_kind: "damage",
             target_name: refund.subject,
@@ -178,7 +178,7 @@ fn has_hit_limit(subject: &str, head: &Head) -> bool {
     head.limit.as_ref().is_some_and(|limit| match (&limit.of, limit.scope()) {
         (ReachedLimitOwner::Pool(_), _) => subject.starts_with("pool:"),
         (_, scope) => {
-            scope.and_then(|scope| head.who.limit_owner(scope)).is_some_and(|own| format_scope(own) == subject)
+            scope.and_then(|scope| head.who.limit_owner(scope)).is_some_and(|owner| format_scope(owner) == subject)
         }
     })
 }
@@ -210,23 +210,26 @@ impl LimitImpact {
         (refund, earlier): (&Repair, &[Repair]),
         tenants: &mut Tenants,
     ) -> Result<(), AdminError> {
-        let under = |head: &Head| is_subject_to(&refund.subject, head).then(|| has_hit_limit(&refund.subject, head));
-        let heads: Vec<Option<bool>> = slot.heads.iter().map(under).collect();
+        let classify_head =
+            |head: &Head| is_subject_to(&refund.subject, head).then(|| has_hit_limit(&refund.subject, head));
+        let heads: Vec<Option<bool>> = slot.heads.iter().map(classify_head).collect();
         // Group the attempts by minute, because quota windows start on a whole minute.
         let mut calls: BTreeMap<(usize, u64), Vec<(u64, CallDetails)>> = BTreeMap::new();
         for (head, entry) in
             slot.decisions().filter(|(_, entry)| (refund.from_us..refund.to_us).contains(&entry.arrival_us()))
         {
-            let (Some(has_met), Some(key)) = (heads[entry.head], head.who.key) else { continue };
+            let (Some(hit_limit), Some(key)) = (heads[entry.head], head.who.key) else { continue };
             match entry.facts.end {
-                AttemptEnd::Refused(_) | AttemptEnd::Left if has_met => {
+                AttemptEnd::Refused(_) | AttemptEnd::Left if hit_limit => {
                     self.keys.entry(key).or_default().refused += entry.facts.count()
                 }
                 AttemptEnd::Called(call) => {
                     let totals = self.keys.entry(key).or_default();
                     let charged = call.charged;
-                    (totals.waited, totals.wait_us) =
-                        (totals.waited + u64::from(has_met), totals.wait_us + u64::from(has_met) * entry.facts.wait.us);
+                    (totals.waited, totals.wait_us) = (
+                        totals.waited + u64::from(hit_limit),
+                        totals.wait_us + u64::from(hit_limit) * entry.facts.wait.us,
+                    );
                     totals.calls += 1;
                     totals.tokens = totals.tokens.saturating_add(charged.tokens).saturating_add(charged.extra_tokens);
                     totals.cost_nano_usd = totals.cost_nano_usd.saturating_add(charged.cost_nano_usd);
@@ -299,11 +302,11 @@ async fn report(admin: &Admin, refund: &Repair, impact: &LimitImpact, is_repaire
     let mut keys: Vec<_> = impact.keys.iter().collect();
     keys.sort_by_key(|(_, key)| Reverse((key.cost_nano_usd, key.tokens, key.refused)));
     let sum = |field: fn(&KeyTotals) -> u64| keys.iter().map(|(_, key)| field(key)).fold(0, u64::saturating_add);
-    let refused_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
+    let rejected_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
     let mut summary = format!(
         "This limit rejected {} from {}. Charges under this limit: {}, {} and {}.",
         several(sum(|key| key.refused), "request"),
-        several(refused_keys, "key"),
+        several(rejected_keys, "key"),
         several(sum(|key| key.calls), "request"),
         several(sum(|key| key.tokens), "token"),
         money(sum(|key| key.cost_nano_usd))

@@ -52,14 +52,14 @@ pub(super) struct SpendLogsQuery {
 /// of these roles.
 async fn requested_key(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     roles: &[Role],
     named: Option<&str>,
 ) -> Result<Option<Key>, AdminError> {
-    let has_role = who.authorize(Action::Call(&Access::Roles(roles.to_vec()))).is_ok();
-    let own = who.caller.as_ref().map(|caller| caller.key_id);
+    let has_role = principal.authorize(Action::Call(&Access::Roles(roles.to_vec()))).is_ok();
+    let own_key_id = principal.caller.as_ref().map(|caller| caller.key_id);
     let Some(named) = named else {
-        return match own.filter(|_| !has_role) {
+        return match own_key_id.filter(|_| !has_role) {
             Some(id) => Ok(Some(admin.identity.key(&KeyRef::Id(id)).await?)),
             None => Ok(None),
         };
@@ -72,22 +72,22 @@ async fn requested_key(
         None if has_role && !named.starts_with("sk-") => admin.identity.key(&KeyRef::parse(named)?).await?,
         None => return Err(AdminError::NotFound("key".to_owned())),
     };
-    if own != Some(key.caller.key_id) {
+    if own_key_id != Some(key.caller.key_id) {
         if !has_role {
             return Err(AdminError::Forbidden("This API key can only view its own details.".to_owned()));
         }
-        who.require_view(key.caller.team)?;
+        principal.require_view(key.caller.team)?;
     }
     Ok(Some(key))
 }
 
 pub(super) async fn key_info(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<KeyInfoQuery>,
 ) -> Result<Response, AdminError> {
     let KeyInfoQuery { key: reference } = input.query()?;
-    let key = requested_key(&admin, &who, &KEY_READERS, reference.as_deref()).await?;
+    let key = requested_key(&admin, &principal, &KEY_READERS, reference.as_deref()).await?;
     let key =
         key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
@@ -153,7 +153,7 @@ fn day(admin: &Admin, text: Option<String>, field: &str) -> Result<Option<u64>, 
 /// Returns the spend of each day in `quotas.time_zone`, including the last day.
 pub(super) async fn spend_logs(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<SpendLogsQuery>,
 ) -> Result<Response, AdminError> {
     let SpendLogsQuery { api_key, start_date, end_date, summarize, user_id, request_id } = input.query()?;
@@ -171,11 +171,11 @@ pub(super) async fn spend_logs(
             return Err(AdminError::invalid(filter, problem));
         }
     }
-    let key = requested_key(&admin, &who, &SPEND_READERS, api_key.as_deref()).await?;
+    let key = requested_key(&admin, &principal, &SPEND_READERS, api_key.as_deref()).await?;
     let scope = key.as_ref().map(|key| key.caller.key_id);
     // A key can have spent for other teams, which a lead does not see.
-    let is_own = scope.is_some() && scope == who.caller.as_ref().map(|caller| caller.key_id);
-    let team = if is_own { None } else { who.team()? };
+    let is_own = scope.is_some() && scope == principal.caller.as_ref().map(|caller| caller.key_id);
+    let team = if is_own { None } else { principal.team()? };
     let last = last.min(first + DAYS_MAX);
     let start = |day: u64| {
         let wall_us = date_from_day(day).and_then(|date| admin.calendar().wall_us(date.at(0, 0, 0, 0)));

@@ -67,7 +67,7 @@ pub(super) async fn status(State(admin): State<Admin>, _: Input) -> Outcome<Mark
 /// Records whether the operator accepts the marketplace terms.
 pub(super) async fn agree(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SetMarketplaceAgreementRequest>,
 ) -> Outcome<MarketplaceStatus> {
     let SetMarketplaceAgreementRequest { buying, selling, terms } = input.body().await?;
@@ -91,12 +91,12 @@ pub(super) async fn agree(
                 .to_owned(),
         });
     }
-    let by = who.actor.to_string();
+    let by = principal.actor.to_string();
     let at_us = base::clock::wall_us();
     let reply = |agrees: bool| TermsReply { agrees, terms: TERMS_VERSION.to_owned(), by: by.clone(), at_us };
-    update_agreement(&admin, |it| {
-        buying.into_iter().for_each(|agrees| it.buying = Some(reply(agrees)));
-        selling.into_iter().for_each(|agrees| it.selling = Some(reply(agrees)));
+    update_agreement(&admin, |agreement| {
+        buying.into_iter().for_each(|agrees| agreement.buying = Some(reply(agrees)));
+        selling.into_iter().for_each(|agrees| agreement.selling = Some(reply(agrees)));
     })
     .await
 }
@@ -104,7 +104,7 @@ pub(super) async fn agree(
 /// Creates a marketplace account or verifies its email address, and stores the account's API key on all nodes.
 pub(super) async fn sign_up(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<CreateMarketplaceAccountRequest>,
 ) -> Outcome<MarketplaceSignUp> {
     let CreateMarketplaceAccountRequest { terms, email, name, id, code } = input.body().await?;
@@ -125,7 +125,7 @@ pub(super) async fn sign_up(
             Ok(Reply::with_status(StatusCode::ACCEPTED, &pending))
         }
         SignUpOutcome::Made(account) => {
-            admin.settings.target_keys.store_account(account, who.actor.to_string()).await?;
+            admin.settings.target_keys.store_account(account, principal.actor.to_string()).await?;
             let MarketplaceStatus { account, settings } = current_status(&admin)?;
             Ok(Reply::ok(&MarketplaceSignUp { account, waits_for_code: None, settings: Some(settings) }))
         }
@@ -135,11 +135,11 @@ pub(super) async fn sign_up(
 /// Rotates the account's API key. The previous key is rejected from then on.
 pub(super) async fn rotate_key(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     _: Input,
 ) -> Outcome<MarketplaceStatus> {
     let account = admin.app.marketplace.rotate_key().await.map_err(marketplace_error)?;
-    admin.settings.target_keys.store_account(account, who.actor.to_string()).await?;
+    admin.settings.target_keys.store_account(account, principal.actor.to_string()).await?;
     Ok(Reply::ok(&current_status(&admin)?))
 }
 
@@ -155,9 +155,9 @@ pub(super) async fn allow(
         return Err(AdminError::invalid("scope", "must be `key:NAME` or `team:NAME`"));
     }
     let scope = format::scope(find(&admin, &scope, None).await?.scope);
-    update_agreement(&admin, |it| {
-        it.allowed.insert(scope.clone(), suppliers.clone());
-        it.allowed.retain(|_, suppliers| !suppliers.is_empty());
+    update_agreement(&admin, |agreement| {
+        agreement.allowed.insert(scope.clone(), suppliers.clone());
+        agreement.allowed.retain(|_, suppliers| !suppliers.is_empty());
     })
     .await
 }
@@ -190,7 +190,7 @@ pub(super) async fn publish(
     if let Some((field, problem)) = admin.app.marketplace.validate_publication(&publication) {
         return Err(AdminError::invalid(field, problem));
     }
-    update_agreement(&admin, |it| drop(it.sold.insert(pool.clone(), Some(publication.clone())))).await
+    update_agreement(&admin, |agreement| drop(agreement.sold.insert(pool.clone(), Some(publication.clone())))).await
 }
 
 pub(super) async fn unpublish(
@@ -198,7 +198,7 @@ pub(super) async fn unpublish(
     PathName(pool): PathName,
     _: Input,
 ) -> Outcome<MarketplaceStatus> {
-    update_agreement(&admin, |it| drop(it.sold.insert(pool.clone(), None))).await
+    update_agreement(&admin, |agreement| drop(agreement.sold.insert(pool.clone(), None))).await
 }
 
 fn marketplace_error(error: AccountError) -> AdminError {

@@ -18,8 +18,8 @@ use store::identity::{Caller, ReportSize};
 use store::identity::{Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, RouteGroup, TEAM_HEADER};
 use store::usage::{GroupBy, Month, ReportFilter, usage_report};
 
-pub(super) async fn me(State(admin): State<Admin>, who: AdminPrincipal, input: Input) -> Outcome<Me> {
-    let Some(caller) = who.caller else {
+pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, input: Input) -> Outcome<Me> {
+    let Some(caller) = principal.caller else {
         return Ok(Reply::ok(&Me { admin: true, models: models(&admin, |_| true), ..Me::default() }));
     };
     let text = |name: &str| input.head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
@@ -130,7 +130,7 @@ fn caller_limits(
     quotas.map(|status| quota_limit(holder(), status)).chain(rates).collect()
 }
 
-fn quota_limit(whose: LimitHolder, status: QuotaStatus) -> CallerLimit {
+fn quota_limit(holder: LimitHolder, status: QuotaStatus) -> CallerLimit {
     let QuotaStatus {
         quota,
         limit,
@@ -146,7 +146,7 @@ fn quota_limit(whose: LimitHolder, status: QuotaStatus) -> CallerLimit {
         extra: _,
     } = status;
     CallerLimit {
-        whose,
+        whose: holder,
         limit,
         limit_of: None,
         quota: Some(quota),

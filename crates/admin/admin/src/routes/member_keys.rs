@@ -19,12 +19,12 @@ pub(super) fn apply_defaults(change: &mut KeyChange, members: &MemberKeys) {
 
 /// Rejects a change that would give a key more than its team allows: a higher priority or additional models.
 pub(super) fn check_team_bounds(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<(), AdminError> {
-    let most = team.members.priority.unwrap_or(Priority(admin.default_priority));
-    let asked = [change.tier.map(Tier::priority), change.priority, change.ceiling];
-    if asked.into_iter().flatten().any(|priority| priority < most) {
+    let ceiling = team.members.priority.unwrap_or(Priority(admin.default_priority));
+    let requested = [change.tier.map(Tier::priority), change.priority, change.ceiling];
+    if requested.into_iter().flatten().any(|priority| priority < ceiling) {
         let problem = format!(
             "The highest priority allowed for keys in team \"{}\" is {}. Ask an admin if you need a higher priority.",
-            team.name, most.0
+            team.name, ceiling.0
         );
         return Err(AdminError::Forbidden(problem));
     }

@@ -188,8 +188,8 @@ impl Admin {
 impl Admin {
     /// Sets whether model changes are rejected because all models are defined in configuration files.
     #[must_use]
-    pub fn with_file_only_models(self, models_are_of_files: bool) -> Self {
-        Self { models_are_of_files, ..self }
+    pub fn with_file_only_models(self, file_only_models: bool) -> Self {
+        Self { models_are_of_files: file_only_models, ..self }
     }
 
     /// Sets the identity providers that users sign in with.
@@ -199,8 +199,8 @@ impl Admin {
     }
 
     /// Rejects a feature while the cluster may contain nodes of the previous release, which do not support it.
-    fn require_upgrade(&self, what: &str) -> Result<(), AdminError> {
-        self.capacity.leader().with_state(|state| crate::error::require_release(what, 3, state))
+    fn require_upgrade(&self, feature: &str) -> Result<(), AdminError> {
+        self.capacity.leader().with_state(|state| crate::error::require_release(feature, 3, state))
     }
 
     /// Parses the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
@@ -271,8 +271,8 @@ const LEDGER_ROUTES: [&str; 9] =
 /// real.
 async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next) -> Response {
     let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
-    let is_of_it = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
-    if is_of_it && !admin.capacity.has_ledger_state() {
+    let is_ledger_route = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
+    if is_ledger_route && !admin.capacity.has_ledger_state() {
         return AdminError::NothingKnown.into_response();
     }
     next.run(request).await

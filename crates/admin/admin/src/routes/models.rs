@@ -118,7 +118,7 @@ fn details(admin: &Admin, name: &str) -> Option<ModelDetails> {
 /// Creates a model or updates its settings.
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     mut input: BodyInput<SetModelRequest>,
 ) -> Outcome<ModelDetails> {
@@ -132,16 +132,16 @@ pub(super) async fn set(
     let detail = audit_detail(&change);
     let named = change.specified_keys(&name);
     let edit = model_edits::set(name.clone(), change)?;
-    let tried = if untested { Vec::new() } else { test_before_change(&admin, &who, &name, &edit).await? };
-    commit_change(&admin, who, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
-    Ok(Reply::ok(&ModelDetails { tried, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
+    let tests = if untested { Vec::new() } else { test_before_change(&admin, &principal, &name, &edit).await? };
+    commit_change(&admin, principal, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
+    Ok(Reply::ok(&ModelDetails { tried: tests, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
 }
 
 /// Tests a model's targets before any client request is routed to them. The change is rejected if a target fails every
 /// test.
 async fn test_before_change(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     name: &str,
     edit: &Edit,
 ) -> Result<Vec<TargetTest>, AdminError> {
@@ -152,22 +152,22 @@ async fn test_before_change(
     let (served, _) = before.file.with_added(&added);
     let places = |pool: Option<&Pool>| {
         let targets = pool.map(|pool| pool.targets(name)).unwrap_or_default();
-        let place =
+        let connection_settings =
             |one: Target| (one.name, one.base_url, one.api_key, one.upstream_model, one.auth, one.project, one.role);
-        targets.into_iter().map(place).collect::<Vec<_>>()
+        targets.into_iter().map(connection_settings).collect::<Vec<_>>()
     };
     let pools = &served.provider.local.pools;
     if places(pools.get(name)) == places(before.served.provider.local.pools.get(name)) {
         return Ok(Vec::new());
     }
-    let pool = admin.app.pools.build(&served, name).map_err(|bad| {
-        AdminError::invalid("set", format!("The settings of model \"{name}\" are invalid: {}.", bad.problem))
+    let pool = admin.app.pools.build(&served, name).map_err(|error| {
+        AdminError::invalid("set", format!("The settings of model \"{name}\" are invalid: {}.", error.problem))
     })?;
     let Some(pool) = pool else { return Ok(Vec::new()) };
     let mut all = Vec::new();
     let is_testable = |target: &&Arc<routing::Target>| !target.is_marketplace() && !name.contains('*');
     let targets: Vec<_> = pool.targets.iter().filter(is_testable).cloned().collect();
-    audit_test(admin, who, name, &targets).await;
+    audit_test(admin, principal, name, &targets).await;
     for target in &targets {
         let test = test_target(admin, target, name).await;
         if test.calls.iter().all(|call| !call.works)
@@ -199,7 +199,7 @@ pub(super) fn test_failure(target: &str, cause: &str) -> String {
 /// Tests each target of a model with a plain request, a streaming request and a tool call.
 pub(super) async fn test(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<ModelTest> {
@@ -212,7 +212,7 @@ pub(super) async fn test(
         |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
     let replica_targets: Vec<_> = replicas.into_iter().filter_map(at_replica).collect();
     let tested = if replica_targets.is_empty() { &pool.targets } else { &replica_targets };
-    audit_test(&admin, &who, &name, tested).await;
+    audit_test(&admin, &principal, &name, tested).await;
     for target in tested {
         targets.push(test_target(&admin, target, &found.model).await);
     }
@@ -220,7 +220,7 @@ pub(super) async fn test(
 }
 
 /// Writes the audit entry for a test. It precedes the requests, so that it exists even if they fail or the client disconnects.
-async fn audit_test(admin: &Admin, who: &AdminPrincipal, name: &str, targets: &[Arc<routing::Target>]) {
+async fn audit_test(admin: &Admin, principal: &AdminPrincipal, name: &str, targets: &[Arc<routing::Target>]) {
     if targets.is_empty() {
         return;
     }
@@ -229,7 +229,7 @@ async fn audit_test(admin: &Admin, who: &AdminPrincipal, name: &str, targets: &[
         None => target.name.to_string(),
     };
     let entry = ExternalChange {
-        actor: who.actor.clone(),
+        actor: principal.actor.clone(),
         action: "model.test".to_owned(),
         target_kind: "model",
         target_name: name.to_owned(),
@@ -240,17 +240,18 @@ async fn audit_test(admin: &Admin, who: &AdminPrincipal, name: &str, targets: &[
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<ModelDeletion> {
-    commit_change(&admin, who, model_edits::remove(name.clone()), None, ("model.remove", &name), json!({})).await?;
+    commit_change(&admin, principal, model_edits::remove(name.clone()), None, ("model.remove", &name), json!({}))
+        .await?;
     Ok(Reply::ok(&ModelDeletion { now: details(&admin, &name), name, removed: true }))
 }
 
 pub(super) async fn set_alias(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     mut input: BodyInput<SetAliasRequest>,
 ) -> Outcome<AliasAssignment> {
@@ -265,17 +266,17 @@ pub(super) async fn set_alias(
         ));
     }
     let edit = model_edits::set_alias(name.clone(), model.clone(), over_file);
-    commit_change(&admin, who, edit, None, ("alias.set", &name), json!({ "model": model })).await?;
+    commit_change(&admin, principal, edit, None, ("alias.set", &name), json!({ "model": model })).await?;
     Ok(Reply::ok(&AliasAssignment { alias: name, model }))
 }
 
 pub(super) async fn remove_alias(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<AliasDeletion> {
-    commit_change(&admin, who, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), json!({}))
+    commit_change(&admin, principal, model_edits::remove_alias(name.clone()), None, ("alias.remove", &name), json!({}))
         .await?;
     Ok(Reply::ok(&AliasDeletion { alias: name, removed: true }))
 }
@@ -283,7 +284,7 @@ pub(super) async fn remove_alias(
 /// Applies a change on all nodes and writes the audit entry.
 pub(super) async fn commit_change(
     admin: &Admin,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     edit: impl Into<ModelEdit>,
     version: Option<u64>,
     (action, name): (&str, &str),
@@ -294,9 +295,9 @@ pub(super) async fn commit_change(
             `[node] models = \"file\"`.";
         return Err(AdminError::Conflict { field: "models".to_owned(), problem: problem.to_owned() });
     }
-    let version = admin.settings.models.change(edit.into(), version, &who.actor.to_string()).await?;
+    let version = admin.settings.models.change(edit.into(), version, &principal.actor.to_string()).await?;
     let note = ExternalChange {
-        actor: who.actor,
+        actor: principal.actor,
         action: action.to_owned(),
         target_kind: "model",
         target_name: name.to_owned(),

@@ -33,7 +33,7 @@ pub(super) fn start(admin: &Admin, config: MonthlyReport, quotas: &Quotas) {
         alert_secret: quotas.alert_secret.clone(),
         ..Quotas::default()
     });
-    let hook = hook.map_err(|why| why.to_string().replace("quotas.alert_url", "monthly_report.url")).transpose();
+    let hook = hook.map_err(|error| error.to_string().replace("quotas.alert_url", "monthly_report.url")).transpose();
     if hook.is_none() && config.folder.is_empty() {
         return;
     }
@@ -112,8 +112,8 @@ impl Report<'_> {
             tracing::info!(month, place, "delivered the monthly report");
             Ok(())
         };
-        work.await.map_err(|why: Failure| {
-            format!("The monthly report for {month} could not be delivered to its {place}: {why}")
+        work.await.map_err(|error: Failure| {
+            format!("The monthly report for {month} could not be delivered to its {place}: {error}")
         })
     }
 

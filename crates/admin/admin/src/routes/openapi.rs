@@ -121,9 +121,9 @@ fn describe_access(access: &Access) -> String {
 }
 
 fn parameters(route: &Route, contract: &Contract) -> Vec<Value> {
-    let text = |name: &str, place: &str, description: &str| {
+    let text = |name: &str, location: &str, description: &str| {
         let schema = json!({ "type": "string" });
-        json!({ "name": name, "in": place, "required": place == "path", "description": description, "schema": schema })
+        json!({ "name": name, "in": location, "required": location == "path", "description": description, "schema": schema })
     };
     let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let in_path = in_path.map(|name| name.trim_start_matches('*'));

@@ -18,27 +18,27 @@ use store::identity::{
     Delegation, Key, KeyChange, KeyRef, ListPage, NewKey, Owner, OwnerChange, OwnerRef, Role, StoreError,
 };
 
-pub(super) fn user_id(who: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
-    who.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
+pub(super) fn user_id(principal: &AdminPrincipal) -> Result<[u8; 16], AdminError> {
+    principal.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
 }
 
 /// Returns the user's keys, without those for sign-ins and tokens.
-async fn personal_keys(admin: &Admin, who: &AdminPrincipal) -> Result<Vec<Key>, AdminError> {
-    let page = ListPage { user: Some(user_id(who)?), ..ListPage::default() };
+async fn personal_keys(admin: &Admin, principal: &AdminPrincipal) -> Result<Vec<Key>, AdminError> {
+    let page = ListPage { user: Some(user_id(principal)?), ..ListPage::default() };
     let keys = admin.identity.list_keys(false, page).await?;
     Ok(keys.into_iter().filter(|key| !key.is_sign_in()).collect())
 }
 
 /// Returns the team in which the caller's credential creates keys.
-async fn current_team(admin: &Admin, who: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
-    let credential = who.own_key()?;
+async fn current_team(admin: &Admin, principal: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
+    let credential = principal.own_key()?;
     effective_team(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
 }
 
-pub(super) async fn list(State(admin): State<Admin>, who: AdminPrincipal, _: Input) -> Outcome<PersonalKeyList> {
-    let credential = who.own_key()?;
-    let team = current_team(&admin, &who).await?;
-    let keys = personal_keys(&admin, &who).await?;
+pub(super) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, _: Input) -> Outcome<PersonalKeyList> {
+    let credential = principal.own_key()?;
+    let team = current_team(&admin, &principal).await?;
+    let keys = personal_keys(&admin, &principal).await?;
     let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team == credential.caller.team;
     let keys = keys.iter().filter(is_visible).map(keys::view).collect();
     Ok(Reply::ok(&PersonalKeyList { keys, most: team.map_or(0, |team| team.members.most) }))
@@ -46,20 +46,20 @@ pub(super) async fn list(State(admin): State<Admin>, who: AdminPrincipal, _: Inp
 
 pub(super) async fn create(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<CreatePersonalKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
     let CreatePersonalKeyRequest { name, models, tag, expires_in_s } =
         input.body().await.map_err(explain_other_field)?;
     let settings = KeySettings { models, tag, expires_in_s, ..KeySettings::default() };
-    let mut change = keys::parse_settings(&admin, &who, None, settings).await?;
-    let team = current_team(&admin, &who).await?;
+    let mut change = keys::parse_settings(&admin, &principal, None, settings).await?;
+    let team = current_team(&admin, &principal).await?;
     let team = team.ok_or_else(|| {
         AdminError::Forbidden(
             "You must belong to a team to create API keys. Ask an admin to add you to one.".to_owned(),
         )
     })?;
-    let count = personal_keys(&admin, &who).await?.len() as u64;
+    let count = personal_keys(&admin, &principal).await?.len() as u64;
     let keys_max = team.members.most;
     if count >= keys_max {
         let problem = match keys_max {
@@ -77,12 +77,12 @@ pub(super) async fn create(
     }
     member_keys::apply_defaults(&mut change, &team.members);
     member_keys::check_team_bounds(&admin, &team, &change)?;
-    let mut new = keys::new_key(&admin, &name, change, key_grants::for_new_key(&admin, &who, true));
-    inherit_restrictions(&mut new, who.own_key()?)?;
-    let (key, secret) = admin.identity.create_key(&new, None, &who.actor).await?;
-    if let Err(error) = activate(&admin, &who, &key, &team).await {
+    let mut new = keys::new_key(&admin, &name, change, key_grants::for_new_key(&admin, &principal, true));
+    inherit_restrictions(&mut new, principal.own_key()?)?;
+    let (key, secret) = admin.identity.create_key(&new, None, &principal.actor).await?;
+    if let Err(error) = activate(&admin, &principal, &key, &team).await {
         // The secret was never returned.
-        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &who.actor).await?;
+        admin.identity.revoke_key(&KeyRef::Id(key.caller.key_id), &principal.actor).await?;
         return Err(error);
     }
     Ok(Reply::with_status(StatusCode::CREATED, &keys::with_secret(keys::view(&key), secret.expose())))
@@ -118,9 +118,9 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
 }
 
 /// Completes the checks that must see the new key, because several requests can create keys concurrently.
-async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
+async fn activate(admin: &Admin, principal: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
     let keys_max = team.members.most;
-    if personal_keys(admin, who).await?.len() as u64 > keys_max {
+    if personal_keys(admin, principal).await?.len() as u64 > keys_max {
         return Err(AdminError::Forbidden(format!(
             "Team \"{}\" allows {} per member, and another key was created at the same time. Create keys one at a \
              time.",
@@ -128,7 +128,7 @@ async fn activate(admin: &Admin, who: &AdminPrincipal, key: &Key, team: &Owner) 
             base::format::plural(keys_max, "API key")
         )));
     }
-    usage_carryover::carry_over(admin, who, key).await
+    usage_carryover::carry_over(admin, principal, key).await
 }
 
 /// Reports a missing key like another user's key, so that the error does not reveal which keys exist.
@@ -141,47 +141,47 @@ fn lookup_error(error: StoreError) -> AdminError {
 
 pub(super) async fn rotate(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     input: BodyInput<RotateKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
     let key = admin.identity.key(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
     let default_priority = Priority(admin.default_priority);
-    who.authorize(Action::RotateOwnKey(&key, default_priority))?;
-    let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), input).await?;
+    principal.authorize(Action::RotateOwnKey(&key, default_priority))?;
+    let rotation = Rotation::read(&principal, &hex::encode(key.caller.key_id), input).await?;
     if let Some(response) = keys::replay_response(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
-    let credential = who.own_key()?;
+    let credential = principal.own_key()?;
     if !is_owner_or_same(credential, &key) {
-        let restricted = key.delegation.restricted_to(who.role, default_priority);
+        let restricted = key.delegation.restricted_to(principal.role, default_priority);
         let team_fixed = restricted.team_fixed || credential.has_fixed_team();
         let delegation = Delegation { creator: key.delegation.creator, team_fixed, ..restricted };
-        key_grants::restrict(&admin, &who, &key, delegation, credential.own_team).await?;
+        key_grants::restrict(&admin, &principal, &key, delegation, credential.own_team).await?;
     }
-    keys::rotate_secret(&admin, &who, &key, rotation).await
+    keys::rotate_secret(&admin, &principal, &key, rotation).await
 }
 
 pub(super) async fn revoke(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<KeyRevocation> {
     let (key, hashes) = admin.identity.secrets(&KeyRef::parse(&reference)?).await.map_err(lookup_error)?;
-    who.authorize(Action::RevokeOwnKey(&key))?;
-    keys::revoke_everywhere(&admin, who, key.caller.key_id, key.caller.expires_at, &hashes).await
+    principal.authorize(Action::RevokeOwnKey(&key))?;
+    keys::revoke_everywhere(&admin, principal, key.caller.key_id, key.caller.expires_at, &hashes).await
 }
 
 /// Chooses which of a user's teams pays for the user's requests.
 pub(super) async fn choose_team(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ChooseTeamRequest>,
 ) -> Outcome<TeamChoice> {
     let ChooseTeamRequest { team: reference } = input.body().await?;
-    who.authorize(Action::ChooseTeam)?;
-    let user = user_id(&who)?;
+    principal.authorize(Action::ChooseTeam)?;
+    let user = user_id(&principal)?;
     let teams = admin.identity.user_teams(user).await?;
     let Some((id, name)) = teams.iter().find(|(id, name)| *name == reference || hex::encode(id) == reference) else {
         let names: Vec<&str> = teams.iter().map(|(_, name)| name.as_str()).collect();
@@ -190,7 +190,7 @@ pub(super) async fn choose_team(
             format!("You can only choose a team that you belong to: {}.", names.join(", ")),
         ));
     };
-    let credential = &who.own_key()?.caller;
+    let credential = &principal.own_key()?.caller;
     if credential.team != Some(*id) {
         if credential.role == Some(Role::TeamLead) {
             let problem = "A team lead cannot switch teams. To bill a request to another team, send the \
@@ -199,14 +199,14 @@ pub(super) async fn choose_team(
         }
         let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(*id)).await?;
         // The new team limits bounded keys automatically. A grant from an admin or an earlier release must not move to it.
-        for key in personal_keys(&admin, &who).await?.iter().filter(|key| !key.has_fixed_team()) {
+        for key in personal_keys(&admin, &principal).await?.iter().filter(|key| !key.has_fixed_team()) {
             let models = Some(key.caller.models.iter().map(str::to_owned).collect());
             let has_old_priority = key.delegation.creator.is_none() && key.delegation.fallback_priority.is_none();
             let ceiling = has_old_priority.then_some(key.caller.ceiling);
             member_keys::check_team_bounds(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() })
-                .map_err(|why| {
+                .map_err(|error| {
                     AdminError::Forbidden(format!(
-                        "Revoke your key \"{}\" before you switch teams. {why}",
+                        "Revoke your key \"{}\" before you switch teams. {error}",
                         key.caller.key_name
                     ))
                 })?;
@@ -215,6 +215,6 @@ pub(super) async fn choose_team(
     // A concurrent change of the user's role or teams must not be overwritten.
     let version = Some(credential.versions[1]);
     let change = OwnerChange { keeps_teams: true, team: Some(Some(*id)), version, ..OwnerChange::default() };
-    let changed = admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user), &change, &who.actor).await?;
+    let changed = admin.identity.update_owner(ScopeKind::User, &OwnerRef::Id(user), &change, &principal.actor).await?;
     Ok(Reply::ok(&TeamChoice { user: changed.name, team: name.clone() }))
 }

@@ -32,31 +32,31 @@ async fn find(admin: &Admin, kind: ScopeKind, reference: &str) -> Result<Owner, 
 /// Returns the user or team that a path refers to, if the caller can view it.
 async fn find_visible(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     kind: ScopeKind,
     reference: &str,
 ) -> Result<Owner, AdminError> {
     let owner = find(admin, kind, reference).await?;
-    who.require_view_owner(&owner)?;
+    principal.require_view_owner(&owner)?;
     Ok(owner)
 }
 
 /// Returns the user or team that an earlier attempt of an idempotent request has created.
 async fn find_created(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     kind: ScopeKind,
-    once: Option<&IdempotentRequest>,
+    idempotency: Option<&IdempotentRequest>,
 ) -> Result<Option<Owner>, AdminError> {
-    let Some(once) = once else { return Ok(None) };
-    let Some(id) = admin.identity.find_completed(once).await? else { return Ok(None) };
-    find_visible(admin, who, kind, &id).await.map(Some)
+    let Some(idempotency) = idempotency else { return Ok(None) };
+    let Some(id) = admin.identity.find_completed(idempotency).await? else { return Ok(None) };
+    find_visible(admin, principal, kind, &id).await.map(Some)
 }
 
 /// Returns a new user or team that has the requested settings, if the caller can create it.
 fn new_owner(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     kind: ScopeKind,
     name: String,
     change: OwnerChange,
@@ -76,12 +76,12 @@ fn new_owner(
         keeps_teams: _,
         version: _,
     } = change;
-    if let Some(own) = who.team()? {
-        who.require_view(*team.get_or_insert(Some(own)))?;
+    if let Some(own_team) = principal.team()? {
+        principal.require_view(*team.get_or_insert(Some(own_team)))?;
     }
     let role = role.unwrap_or(Role::GatewayUser);
     if role != Role::GatewayUser {
-        authorize_role_grant(admin, who, role)?;
+        authorize_role_grant(admin, principal, role)?;
     }
     Ok(NewOwner {
         kind,
@@ -100,8 +100,8 @@ fn new_owner(
 }
 
 /// Authorizes granting a role. Roles that the first releases do not support require a fully upgraded cluster.
-fn authorize_role_grant(admin: &Admin, who: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
-    who.authorize(Action::GrantRole(role))?;
+fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
+    principal.authorize(Action::GrantRole(role))?;
     match role {
         Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
         _ => admin.require_upgrade("the team_lead, auditor and finance roles"),
@@ -117,7 +117,7 @@ struct OwnerPage {
 
 async fn list_page(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     kind: ScopeKind,
     query: ListOwnersQuery,
 ) -> Result<OwnerPage, AdminError> {
@@ -125,7 +125,7 @@ async fn list_page(
     let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?;
     let part = find.unwrap_or_default();
-    let page = admin.identity.owners(kind, ListPage { after, part, team: who.team()?, user: None }).await?;
+    let page = admin.identity.owners(kind, ListPage { after, part, team: principal.team()?, user: None }).await?;
     let next = (page.len() == PAGE_SIZE as usize).then(|| page.last().map(|last| hex::encode(last.scope.id))).flatten();
     let with_quota = |owner: Owner| {
         let fullest =
@@ -140,39 +140,39 @@ async fn list_page(
 /// [`permissions::change_owner`].
 async fn apply_change(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     current: &Owner,
     change: &OwnerChange,
     keep: bool,
 ) -> Result<(Owner, Vec<String>), AdminError> {
-    time_rules::check_keep(who, keep)?;
-    permissions::change_team_access(admin, who, current, change).await?;
+    time_rules::check_keep(principal, keep)?;
+    permissions::change_team_access(admin, principal, current, change).await?;
     let scope = current.scope;
-    let updated = admin.identity.update_owner(scope.kind, &OwnerRef::Id(scope.id), change, &who.actor).await?;
-    time_rules::pin_limits(admin, scope, &change.limits, false, keep, who).await?;
+    let updated = admin.identity.update_owner(scope.kind, &OwnerRef::Id(scope.id), change, &principal.actor).await?;
+    time_rules::pin_limits(admin, scope, &change.limits, false, keep, principal).await?;
     Ok((updated, unpriced::note_for_owner(admin, scope).await.into_iter().collect()))
 }
 
 /// Deletes a user or team and revokes its keys. Returns the deleted user or team.
 async fn remove_owner(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     kind: ScopeKind,
     reference: &str,
 ) -> Result<Owner, AdminError> {
     let owner = find(admin, kind, reference).await?;
-    permissions::change_owner(admin, who, &owner).await?;
-    who.authorize(Action::RemoveUser(&owner))?;
+    permissions::change_owner(admin, principal, &owner).await?;
+    principal.authorize(Action::RemoveUser(&owner))?;
     admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
     admin.identity.drop_revoked();
-    admin.identity.remove_owner(&owner, &who.actor).await?;
-    find_visible(admin, who, kind, &hex::encode(owner.scope.id)).await
+    admin.identity.remove_owner(&owner, &principal.actor).await?;
+    find_visible(admin, principal, kind, &hex::encode(owner.scope.id)).await
 }
 
 /// Returns the ID of the user that a field refers to.
-pub(super) async fn user_id(admin: &Admin, who: &AdminPrincipal, named: &str) -> Result<[u8; 16], AdminError> {
+pub(super) async fn user_id(admin: &Admin, principal: &AdminPrincipal, named: &str) -> Result<[u8; 16], AdminError> {
     let user = find_owner(admin, ScopeKind::User, named).await?;
-    who.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
+    principal.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
 }
 
 /// Returns the ID of the team that a field refers to.
@@ -199,11 +199,11 @@ pub(super) async fn effective_team(
 
 async fn find_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner, AdminError> {
     admin.identity.owner(kind, &OwnerRef::parse(named)).await.map_err(|error| match error {
-        StoreError::NotFound(what) => AdminError::invalid(
-            what,
+        StoreError::NotFound(missing_kind) => AdminError::invalid(
+            missing_kind,
             format!(
-                "There is no {what} named \"{named}\". Check the name with `gateway {what} list`, or create it with \
-                 `gateway {what} create {}`.",
+                "There is no {missing_kind} named \"{named}\". Check the name with `gateway {missing_kind} list`, or create it with \
+                 `gateway {missing_kind} create {}`.",
                 store::format::shell_quote(named)
             ),
         ),

@@ -44,11 +44,11 @@ fn calendar_range(
     let month =
         Date::strptime("%Y-%m-%d", format!("{text}-01")).ok().map(|first| (first, first.checked_add(1.month())));
     let day = || Date::strptime("%Y-%m-%d", text).ok().filter(|_| field != "month").map(|day| (day, day.tomorrow()));
-    let begins = |day: Date| {
+    let day_start = |day: Date| {
         let wall_us = calendar.wall_us(day.to_datetime(time(0, 0, 0, 0)))?;
         Some(Bound { wall_us, day: Some(calendar.windows(wall_us).day) })
     };
-    let found = month.or_else(day).and_then(|(first, end)| Some((begins(first)?, begins(end.ok()?)?)));
+    let found = month.or_else(day).and_then(|(first, end)| Some((day_start(first)?, day_start(end.ok()?)?)));
     found.map(Some).ok_or_else(|| AdminError::invalid(field, problem))
 }
 

@@ -9,20 +9,24 @@ use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
 const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
 
 /// Authorizes any change of a user or a team, and returns the user's ties if they matter for the caller's role.
-pub(super) async fn change_owner(admin: &Admin, who: &AdminPrincipal, owner: &Owner) -> Result<UserTies, AdminError> {
-    let ties = match who.role == Role::TeamLead && owner.scope.kind == ScopeKind::User {
+pub(super) async fn change_owner(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    owner: &Owner,
+) -> Result<UserTies, AdminError> {
+    let ties = match principal.role == Role::TeamLead && owner.scope.kind == ScopeKind::User {
         true => admin.identity.user_ties(owner.scope.id).await?,
         false => UserTies::default(),
     };
-    who.authorize(Action::ChangeOwner(owner, &ties))?;
+    principal.authorize(Action::ChangeOwner(owner, &ties))?;
     Ok(ties)
 }
 
 /// Authorizes any change of a key.
-pub(super) async fn change_key(admin: &Admin, who: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
-    who.authorize(Action::ChangeKey(&key.caller))?;
-    match key.caller.user.filter(|_| who.role == Role::TeamLead && key.is_sign_in()) {
-        Some(user) => who.authorize(Action::ChangeSignInKey(&admin.identity.user_ties(user).await?)),
+pub(super) async fn change_key(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
+    principal.authorize(Action::ChangeKey(&key.caller))?;
+    match key.caller.user.filter(|_| principal.role == Role::TeamLead && key.is_sign_in()) {
+        Some(user) => principal.authorize(Action::ChangeSignInKey(&admin.identity.user_ties(user).await?)),
         None => Ok(()),
     }
 }
@@ -30,11 +34,11 @@ pub(super) async fn change_key(admin: &Admin, who: &AdminPrincipal, key: &Key) -
 /// Authorizes a change of a team that also decides whether its members can use the admin routes.
 pub(super) async fn change_team_access(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     team: &Owner,
     change: &OwnerChange,
 ) -> Result<(), AdminError> {
-    if team.scope.kind != ScopeKind::Team || who.role == Role::RootAdmin {
+    if team.scope.kind != ScopeKind::Team || principal.role == Role::RootAdmin {
         return Ok(());
     }
     let mut changes_access = change.suspended.is_some_and(|suspended| suspended != team.suspended_at.is_some())
@@ -44,7 +48,7 @@ pub(super) async fn change_team_access(
         changes_access |= profile.map(|profile| profile.allowed_ips).unwrap_or_default() != team.profile_allowed_ips;
     }
     if changes_access && admin.identity.team_has_admin(team.scope.id).await? {
-        return who.require_root(ADMINS_AFFECTED);
+        return principal.require_root(ADMINS_AFFECTED);
     }
     Ok(())
 }
@@ -52,8 +56,8 @@ pub(super) async fn change_team_access(
 /// Authorizes a change of a profile's IP allow-list.
 pub(super) async fn change_profile_access(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     profile: &str,
 ) -> Result<(), AdminError> {
-    if admin.identity.profile_has_admin(profile).await? { who.require_root(ADMINS_AFFECTED) } else { Ok(()) }
+    if admin.identity.profile_has_admin(profile).await? { principal.require_root(ADMINS_AFFECTED) } else { Ok(()) }
 }

@@ -29,7 +29,7 @@ const KEYS_MAX: usize = 500;
 
 pub(super) async fn preview(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<PreviewRequest>,
 ) -> handler::Outcome<Preview> {
     let PreviewRequest { changes: requested, requests_max, time } = input.body().await?;
@@ -44,22 +44,27 @@ pub(super) async fn preview(
             ),
         ));
     }
-    let today = admin.replays.current_limits();
-    let team = who.team()?;
-    let mut changes =
-        Changes { admin: &admin, who: &who, today: &today, scenario: Scenario::default(), left_out: Vec::new() };
+    let current = admin.replays.current_limits();
+    let team = principal.team()?;
+    let mut changes = Changes {
+        admin: &admin,
+        who: &principal,
+        today: &current,
+        scenario: Scenario::default(),
+        left_out: Vec::new(),
+    };
     for PreviewChange { method, path, body } in requested {
         changes.add(&method, &path, body.unwrap_or_default()).await?;
     }
     let scenarios = [Scenario::default(), changes.scenario];
-    let left_out = changes.left_out;
-    let outcome = admin.replays.run(&today, &scenarios, (time.clone(), requests_max)).await?;
+    let ignored_fields = changes.left_out;
+    let outcome = admin.replays.run(&current, &scenarios, (time.clone(), requests_max)).await?;
     let mut keys = compare_runs(&outcome, team);
     // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
-        let extremes =
-            [EstimateBias::Shorter, EstimateBias::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
-        let again = admin.replays.run(&today, &extremes, (time, requests_max)).await?;
+        let extremes = [EstimateBias::Shorter, EstimateBias::Longer]
+            .map(|estimate_bias| Scenario { guesses: estimate_bias, ..scenarios[1].clone() });
+        let again = admin.replays.run(&current, &extremes, (time, requests_max)).await?;
         let mut again: BTreeMap<_, _> = compare_runs(&again, team).into_iter().collect();
         for (id, key) in &mut keys {
             key.at_extremes = again.remove(id).map(|both| [both.today, both.changed]);
@@ -77,8 +82,8 @@ pub(super) async fn preview(
         |stream: &Stream| (team.is_none() || stream.who.team == team) && affects_stream(&scenarios[1], stream);
     let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
     let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
-    let mut notes = uncertainty_notes(&named, &left_out);
-    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &today, &scenarios[1])).into_iter().flatten());
+    let mut notes = uncertainty_notes(&named, &ignored_fields);
+    notes.extend(team.is_none().then(|| assumption_notes(&outcome, &current, &scenarios[1])).into_iter().flatten());
     Ok(Reply::ok(&Preview {
         from: rfc3339(outcome.time.start),
         to: rfc3339(outcome.time.end),
@@ -137,18 +142,18 @@ fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
 
 /// Returns a note that lists the keys for which the replay under the current limits does not match what happened.
 pub(super) fn mismatch_notes(keys: &[(String, &ReplayComparison)]) -> Vec<String> {
-    let unsure: Vec<String> =
+    let unconfirmed: Vec<String> =
         keys.iter().filter(|(_, key)| !key.is_confirmed()).map(|(name, _)| name.clone()).collect();
-    let doubt = format!(
+    let warning = format!(
         "The results for {} may be unreliable, because a replay with the current limits does not match what actually \
          happened. The limits may have been different at the time, or a node or provider may have failed.",
-        join_list(&unsure, 5)
+        join_list(&unconfirmed, 5)
     );
-    (!unsure.is_empty()).then_some(doubt).into_iter().collect()
+    (!unconfirmed.is_empty()).then_some(warning).into_iter().collect()
 }
 
 /// Returns notes about the assumptions that a replay makes.
-pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenario: &Scenario) -> Vec<String> {
+pub(super) fn assumption_notes(outcome: &Outcome, current: &CurrentLimits, scenario: &Scenario) -> Vec<String> {
     let recorded = &outcome.recorded;
     let mut notes = Vec::new();
     for (count, template) in [
@@ -173,7 +178,7 @@ pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenari
     }
     let pools: BTreeSet<&str> = recorded.streams.iter().map(|stream| &*stream.pool).collect();
     let with_replicas: Vec<String> =
-        pools.iter().filter(|pool| today.with_replicas.contains(**pool)).map(|pool| (*pool).to_owned()).collect();
+        pools.iter().filter(|pool| current.with_replicas.contains(**pool)).map(|pool| (*pool).to_owned()).collect();
     if !with_replicas.is_empty() {
         notes.push(format!(
             "The preview assumes that the replicas of {} always have free capacity, so it does not include time spent \
@@ -182,7 +187,7 @@ pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenari
         ));
     }
     let summed: Vec<String> =
-        pools.into_iter().filter(|pool| today.has_limited_targets(scenario, pool)).map(str::to_owned).collect();
+        pools.into_iter().filter(|pool| current.has_limited_targets(scenario, pool)).map(str::to_owned).collect();
     if !summed.is_empty() {
         notes.push(format!(
             "For {}, the preview adds up the limits of all targets and ignores their schedules.",
@@ -196,7 +201,7 @@ pub(super) fn assumption_notes(outcome: &Outcome, today: &CurrentLimits, scenari
              off by that much."
         ));
     }
-    if !today.has_limits {
+    if !current.has_limits {
         notes.push("No limits apply, because `scheduling.enabled` is false.".to_owned());
     }
     notes

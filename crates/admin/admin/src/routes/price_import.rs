@@ -26,7 +26,7 @@ struct CurrentPrice {
 
 pub(super) async fn import(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ImportPricesRequest>,
 ) -> Outcome<PriceImport> {
     let ImportPricesRequest { prices, replace, dry_run } = input.large_body(BODY_MAX).await?;
@@ -39,7 +39,7 @@ pub(super) async fn import(
             ));
         }
     }
-    let changes = put(&admin, catalog, ImportOptions { replace, dry_run, held: None }, &who.actor).await?;
+    let changes = put(&admin, catalog, ImportOptions { replace, dry_run, held: None }, &principal.actor).await?;
     Ok(Reply::ok(&PriceImport { changes, dry_run }))
 }
 
@@ -107,10 +107,10 @@ fn differs_by_over(before: &Price, after: &Price, percent: u64) -> bool {
 async fn active_prices(admin: &Admin) -> Result<HashMap<String, CurrentPrice>, AdminError> {
     let configured = admin.prices.configured_prices().iter();
     let configured = configured.filter(|(_, price)| price.is_known());
-    let own = |price: &Price| CurrentPrice { price: price.clone(), from: None, is_imported: false };
-    let mut now: HashMap<_, _> = configured.map(|(model, price)| (model.clone(), own(price))).collect();
-    let begun = wall_us();
-    for row in admin.identity.prices().await?.into_iter().filter(|row| row.valid_from <= begun) {
+    let from_config = |price: &Price| CurrentPrice { price: price.clone(), from: None, is_imported: false };
+    let mut now: HashMap<_, _> = configured.map(|(model, price)| (model.clone(), from_config(price))).collect();
+    let now_us = wall_us();
+    for row in admin.identity.prices().await?.into_iter().filter(|row| row.valid_from <= now_us) {
         let price = CurrentPrice { price: row.price, from: Some(row.valid_from), is_imported: row.is_imported };
         now.insert(row.model, price);
     }

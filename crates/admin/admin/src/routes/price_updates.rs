@@ -57,7 +57,7 @@ fn count_applied(changes: &[PriceChange]) -> usize {
 /// that need approval.
 pub(super) async fn update_now(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<UpdatePricesRequest>,
 ) -> Outcome<PriceImport> {
     let UpdatePricesRequest { accept } = input.body().await?;
@@ -66,21 +66,21 @@ pub(super) async fn update_now(
             model price import FILE`.";
         return Err(AdminError::Conflict { field: "price_catalogue.url".to_owned(), problem: problem.to_owned() });
     }
-    let changes = update(&admin, accept, &who.actor).await?;
+    let changes = update(&admin, accept, &principal.actor).await?;
     Ok(Reply::ok(&PriceImport { changes, dry_run: false }))
 }
 
 async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<PriceChange>, AdminError> {
     let text = download::fetch_text(&admin.price_catalogue.url, DOWNLOAD_TIMEOUT, BYTES_MAX)
         .await
-        .map_err(|why| AdminError::Unavailable(format!("the price catalog ({why})")))?;
+        .map_err(|error| AdminError::Unavailable(format!("the price catalog ({error})")))?;
     let served =
         serde_json::to_value(admin.prices.served_models()).and_then(serde_json::from_value::<Vec<ServedModel>>);
     let served = served.map_err(|_| AdminError::Internal)?;
     // The catalog is large and is parsed in full, so use a blocking thread.
     let selected = tokio::task::spawn_blocking(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
-    let selected = selected.map_err(|why| AdminError::Unavailable(format!("a valid price catalog ({why})")))?;
+    let selected = selected.map_err(|error| AdminError::Unavailable(format!("a valid price catalog ({error})")))?;
     let options = ImportOptions { held: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
     let changes = put(admin, selected.prices, options, actor).await?;
     let held = changes.iter().filter(|change| change.change == "held");

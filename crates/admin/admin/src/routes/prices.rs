@@ -42,7 +42,7 @@ fn price_lookup(ServedModel { model, upstreams }: ServedModel) -> PriceLookup {
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(model): PathName,
     mut input: BodyInput<SetPriceRequest>,
 ) -> Outcome<SetPriceResult> {
@@ -63,7 +63,8 @@ pub(super) async fn set(
         return Ok(Reply::ok(&SetPriceResult { price, preview, correction: None, notes }));
     }
     let before = history.price_at(&[&new.model], new.valid_from).map(|(_, price)| price);
-    let correction = admin.identity.replace_price(&new, before, is_past && may_correct.is_ok(), &who.actor).await?;
+    let correction =
+        admin.identity.replace_price(&new, before, is_past && may_correct.is_ok(), &principal.actor).await?;
     reload(&admin).await;
     Ok(Reply::ok(&SetPriceResult { price, preview: None, correction, notes }))
 }
@@ -77,11 +78,11 @@ fn unserved_warning(admin: &Admin, model: &str) -> Option<String> {
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(model): PathName,
     _: Input,
 ) -> Outcome<PriceDeletion> {
-    admin.identity.remove_price(&model, &who.actor).await.map_err(AdminError::with_name(&model))?;
+    admin.identity.remove_price(&model, &principal.actor).await.map_err(AdminError::with_name(&model))?;
     reload(&admin).await;
     Ok(Reply::ok(&PriceDeletion { model, removed: true }))
 }

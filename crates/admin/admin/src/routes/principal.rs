@@ -177,7 +177,7 @@ impl AdminPrincipal {
     /// user's teams.
     fn check_memberships(&self, ties: &UserTies) -> Result<(), AdminError> {
         require(
-            self.team()?.is_none_or(|own| ties.teams.iter().all(|team| *team == own)),
+            self.team()?.is_none_or(|own_team| ties.teams.iter().all(|team| *team == own_team)),
             "This user also belongs to another team. Change the user's keys in your team instead, or ask an admin.",
         )
     }
@@ -199,14 +199,14 @@ impl AdminPrincipal {
     /// A sign-in can manage all of its user's keys. Any other key can manage only keys of the same team that have no
     /// access to the admin routes.
     fn check_own_key(&self, key: &Key) -> Result<(), AdminError> {
-        let own = self.own_key()?;
+        let credential = self.own_key()?;
         let opens_admin_routes = key.caller.scopes.allows(RouteGroup::Admin);
-        let is_reachable = if is_owner_or_same(own, key) {
-            !opens_admin_routes || own.caller.scopes.allows(RouteGroup::Admin)
+        let is_reachable = if is_owner_or_same(credential, key) {
+            !opens_admin_routes || credential.caller.scopes.allows(RouteGroup::Admin)
         } else {
-            !opens_admin_routes && key.caller.team == own.caller.team
+            !opens_admin_routes && key.caller.team == credential.caller.team
         };
-        let is_own = key.caller.user == own.caller.user && !key.is_sign_in() && is_reachable;
+        let is_own = key.caller.user == credential.caller.user && !key.is_sign_in() && is_reachable;
         is_own.then_some(()).ok_or_else(AdminError::own_key_not_found)
     }
 

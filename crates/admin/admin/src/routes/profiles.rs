@@ -15,7 +15,7 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<Profil
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     mut input: BodyInput<SetProfileRequest>,
 ) -> Outcome<LimitProfile> {
@@ -25,21 +25,21 @@ pub(super) async fn set(
     if let Some(list) = &allowed_ips {
         let current = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
         if current.is_some_and(|profile| profile.allowed_ips != *list) {
-            super::permissions::change_profile_access(&admin, &who, &name).await?;
+            super::permissions::change_profile_access(&admin, &principal, &name).await?;
         }
     }
-    admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &who.actor).await?;
+    admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &principal.actor).await?;
     let found = admin.identity.profiles().await?.into_iter().find(|profile| profile.name == name);
     found.map(|profile| Reply::ok(&view(profile))).ok_or_else(|| AdminError::not_found("profile", &name))
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     _: Input,
 ) -> Outcome<ProfileDeletion> {
-    admin.identity.remove_profile(&name, &who.actor).await.map_err(AdminError::with_name(&name))?;
+    admin.identity.remove_profile(&name, &principal.actor).await.map_err(AdminError::with_name(&name))?;
     Ok(Reply::ok(&ProfileDeletion { name, removed: true }))
 }
 

@@ -22,12 +22,12 @@ const DURATION_US_MAX: u64 = 366 * 86_400_000_000;
 
 pub(super) async fn grant(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     Path(scope): Path,
     mut input: BodyInput<IncreaseQuotaRequest>,
 ) -> Outcome<ScopeQuotas> {
     let IncreaseQuotaRequest { quota, amount, until, on_top } = input.body().await?;
-    let tenant = find(&admin, &scope, Some(&who)).await?;
+    let tenant = find(&admin, &scope, Some(&principal)).await?;
     let amount = amount.ok_or_else(|| {
         AdminError::invalid(
             "amount",
@@ -58,7 +58,7 @@ pub(super) async fn grant(
     let before = before.iter().find(|extra| extra.quota == quota && extra.raised_to == tenant.limits.quota(quota));
     let (amount, ends_at) =
         before.map_or((amount, ends_at), |extra| (amount + extra.amount, ends_at.max(extra.ends_at)));
-    admin.identity.grant_increase(tenant.scope, quota, amount, ends_at, &who.actor).await?;
+    admin.identity.grant_increase(tenant.scope, quota, amount, ends_at, &principal.actor).await?;
     Ok(Reply::ok(&scope_quotas(&admin, &find(&admin, &scope, None).await?).await))
 }
 

@@ -95,12 +95,12 @@ fn near_limits(admin: &Admin, mut after: Option<Scope>, percent: u64) -> Vec<(Sc
 
 pub(super) async fn show(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     Path(scope): Path,
     _: Input,
 ) -> Outcome<ScopeQuotas> {
     let tenant = find(&admin, &scope, None).await?;
-    who.require_view(tenant.team)?;
+    principal.require_view(tenant.team)?;
     respond_with_notes(&admin, &tenant, None).await
 }
 
@@ -115,17 +115,17 @@ async fn respond_with_notes(admin: &Admin, tenant: &Tenant, mut notes: Option<Ve
 
 pub(super) async fn set(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     Path(scope): Path,
     mut input: BodyInput<SetQuotasRequest>,
 ) -> Outcome<ScopeQuotas> {
     // The body is received first, so that a slow client cannot delay the change after the permission check.
     let request = input.unvalidated_body().await?;
-    let tenant = find(&admin, &scope, Some(&who)).await?;
+    let tenant = find(&admin, &scope, Some(&principal)).await?;
     let SetQuotasRequest { limits, models, version, keep } = request.validate()?;
     let limits = limit_fields::parse(&limits)?;
     let version = expected_version(version, &input.head.headers)?;
-    time_rules::check_keep(&who, keep)?;
+    time_rules::check_keep(&principal, keep)?;
     if !limits.has_only_quotas() {
         return Err(AdminError::invalid(
             "body",
@@ -138,7 +138,7 @@ pub(super) async fn set(
         if version.is_some_and(|version| version != tenant.version) {
             return Err(store::identity::StoreError::Stale { now: tenant.version }.into());
         }
-        admin.identity.set_model_quotas(tenant.scope, &models, &limits, &who.actor).await?;
+        admin.identity.set_model_quotas(tenant.scope, &models, &limits, &principal.actor).await?;
         let notes = models.iter().filter_map(|model| admin.unknown_model(model)).collect();
         return respond_with_notes(&admin, &find(&admin, &scope, None).await?, Some(notes)).await;
     }
@@ -146,28 +146,28 @@ pub(super) async fn set(
     match tenant.scope.kind {
         ScopeKind::Key => {
             let change = KeyChange { limits, version, ..KeyChange::default() };
-            admin.identity.update_key(&KeyRef::Id(id), &change, &who.actor).await?;
+            admin.identity.update_key(&KeyRef::Id(id), &change, &principal.actor).await?;
         }
         kind @ (ScopeKind::User | ScopeKind::Team) => {
             let change = OwnerChange { limits, version, ..OwnerChange::default() };
-            admin.identity.update_owner(kind, &OwnerRef::Id(id), &change, &who.actor).await?;
+            admin.identity.update_owner(kind, &OwnerRef::Id(id), &change, &principal.actor).await?;
         }
         ScopeKind::Session => {}
     }
-    time_rules::pin_limits(&admin, tenant.scope, &limits, false, keep, &who).await?;
+    time_rules::pin_limits(&admin, tenant.scope, &limits, false, keep, &principal).await?;
     respond_with_notes(&admin, &find(&admin, &scope, None).await?, None).await
 }
 
 /// Increases or decreases a quota's usage in the current window.
 pub(super) async fn adjust(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     Path(scope): Path,
     mut input: BodyInput<AdjustQuotaRequest>,
 ) -> Outcome<ScopeQuotas> {
     let (AdjustQuotaRequest { quota, delta }, bytes) = input.body_with_bytes().await?;
     let kind = parse_quota("quota", &quota)?;
-    let tenant = find(&admin, &scope, Some(&who)).await?;
+    let tenant = find(&admin, &scope, Some(&principal)).await?;
     if tenant.limits.quota(kind) == 0 {
         return Err(AdminError::invalid(
             "quota",
@@ -175,9 +175,9 @@ pub(super) async fn adjust(
         ));
     }
     let limits = tenant.limits.tenant(tenant.scope, tenant.version);
-    let is_done = match who.idempotency_token(&input.head.headers, &format!("adjust {scope}"), &bytes)? {
-        None => admin.quotas.adjust(limits, kind, delta, &who.actor.to_string()).await.map(|()| true)?,
-        Some(once) => adjust_once(&admin, &who, &once, limits, kind, delta).await?,
+    let is_done = match principal.idempotency_token(&input.head.headers, &format!("adjust {scope}"), &bytes)? {
+        None => admin.quotas.adjust(limits, kind, delta, &principal.actor.to_string()).await.map(|()| true)?,
+        Some(idempotency) => adjust_once(&admin, &principal, &idempotency, limits, kind, delta).await?,
     };
     if is_done {
         let action = "quota.adjust".to_owned();
@@ -185,7 +185,7 @@ pub(super) async fn adjust(
         let target_name = format::scope(tenant.scope);
         admin
             .identity
-            .record_audit(ExternalChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
+            .record_audit(ExternalChange { actor: principal.actor, action, target_kind: "quota", target_name, detail })
             .await;
     }
     Ok(Reply::ok(&scope_quotas(&admin, &tenant).await))
@@ -197,25 +197,25 @@ pub(super) async fn adjust(
 /// unknown whether the first request succeeded.
 pub(super) async fn adjust_once(
     admin: &Admin,
-    who: &AdminPrincipal,
-    once: &IdempotentRequest,
+    principal: &AdminPrincipal,
+    idempotency: &IdempotentRequest,
     limits: TenantLimits,
     kind: QuotaKind,
     delta: i64,
 ) -> Result<bool, AdminError> {
-    if admin.identity.claim(once).await? {
+    if admin.identity.claim(idempotency).await? {
         return Ok(false);
     }
-    let adjusted = admin.quotas.adjust(limits, kind, delta, &who.actor.to_string()).await;
+    let adjusted = admin.quotas.adjust(limits, kind, delta, &principal.actor.to_string()).await;
     match adjusted {
         Err(error @ AdminError::Indeterminate(_)) => return Err(error),
         Err(error) => {
-            admin.identity.unclaim(once).await?;
+            admin.identity.unclaim(idempotency).await?;
             return Err(error);
         }
         Ok(()) => {}
     }
-    if let Err(error) = admin.identity.confirm(once).await {
+    if let Err(error) = admin.identity.confirm(idempotency).await {
         tracing::warn!(%error, "adjusted a quota, but failed to confirm the request's Idempotency-Key");
     }
     Ok(true)
@@ -236,8 +236,8 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrinc
     let (id, name, limits, model_quotas, version, team) = match kind {
         ScopeKind::Key => {
             let key = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::with_name(name))?;
-            if let Some(who) = changer {
-                permissions::change_key(admin, who, &key).await?;
+            if let Some(principal) = changer {
+                permissions::change_key(admin, principal, &key).await?;
             }
             (
                 key.caller.key_id,
@@ -251,8 +251,8 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrinc
         ScopeKind::User | ScopeKind::Team => {
             let owner =
                 admin.identity.owner(kind, &OwnerRef::parse(name)).await.map_err(AdminError::with_name(name))?;
-            if let Some(who) = changer {
-                permissions::change_owner(admin, who, &owner).await?;
+            if let Some(principal) = changer {
+                permissions::change_owner(admin, principal, &owner).await?;
             }
             let team = if kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team };
             (owner.scope.id, owner.name, owner.limits, owner.model_quotas, owner.version, team)
@@ -296,8 +296,8 @@ pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[Model
     let utilization = |status: &QuotaStatus| {
         (u128::from(status.used) + u128::from(status.pending)) * 1_000_000 / u128::from(status.limit.max(1))
     };
-    let own = quota_usage(admin, owner);
-    own.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
+    let own_quotas = quota_usage(admin, owner);
+    own_quotas.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
 }
 
 /// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from

@@ -21,13 +21,13 @@ pub(super) fn zone(admin: &Admin) -> TimeZone {
 /// Reads an optional point in time.
 pub(super) fn read_instant(admin: &Admin, text: Option<&str>, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = text else { return Ok(None) };
-    let wrong = || {
+    let invalid_time = || {
         AdminError::invalid(
             field,
             "The time is not in a recognized format. Use a format such as `14:10`, `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`.",
         )
     };
-    read(text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
+    read(text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(invalid_time)
 }
 
 /// Reads an optional future time. A weekday or a time of day means its first occurrence after `after_us`.
@@ -38,13 +38,13 @@ pub(super) fn read_future(
     after_us: u64,
 ) -> Result<Option<u64>, AdminError> {
     let Some(text) = text else { return Ok(None) };
-    let wrong = || {
+    let invalid_time = || {
         AdminError::invalid(
             field,
             "The time is not in a recognized format. Use a format such as `22:00`, `tuesday 22:00`, `tomorrow 6am` or `2026-12-29T22:00:00Z`.",
         )
     };
-    parse_future(text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
+    parse_future(text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(invalid_time)
 }
 
 fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
@@ -52,8 +52,8 @@ fn parse_future(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after
         |us: u64| Some(Timestamp::from_microsecond(i64::try_from(us).ok()?).ok()?.to_zoned(zone.clone()).datetime());
     let today = shown(now_us)?.date();
     let after = shown(after_us)?;
-    let said = text.trim().to_lowercase();
-    let words: Vec<&str> = said.split([' ', ',']).filter(|word| !["", "at", "on"].contains(word)).collect();
+    let normalized = text.trim().to_lowercase();
+    let words: Vec<&str> = normalized.split([' ', ',']).filter(|word| !["", "at", "on"].contains(word)).collect();
     let first = *words.first()?;
     let weekday = (0..).zip(WEEKDAYS).find(|(_, name)| first.len() >= 3 && name.starts_with(first));
     let time = |words: &[&str]| if words.is_empty() { Some(Time::midnight()) } else { time_of_day(&words.concat()) };
@@ -112,16 +112,16 @@ pub(super) fn read_range(
 }
 
 fn read(text: &str, zone: &TimeZone, calendar: &Calendar, now_us: u64) -> Option<u64> {
-    let said = text.trim().to_lowercase();
-    if said == "now" {
+    let normalized = text.trim().to_lowercase();
+    if normalized == "now" {
         return Some(now_us);
     }
-    if let Some(ago) = said.strip_suffix(" ago") {
+    if let Some(ago) = normalized.strip_suffix(" ago") {
         let ago = ago.parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
         return now_us.checked_sub(u64::try_from(ago.as_micros()).ok()?);
     }
     let now = Timestamp::from_microsecond(i64::try_from(now_us).ok()?).ok()?.to_zoned(zone.clone());
-    let mut words = said.split([' ', ',']).filter(|word| !["", "at", "on", "last"].contains(word)).peekable();
+    let mut words = normalized.split([' ', ',']).filter(|word| !["", "at", "on", "last"].contains(word)).peekable();
     let day = words.peek().and_then(|word| day(word, now.date()));
     let rest: String = words.skip(usize::from(day.is_some())).collect();
     let shown = match (day, if rest.is_empty() { day.map(|_| Time::midnight()) } else { time_of_day(&rest) }) {

@@ -23,7 +23,7 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(target): PathName,
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(target): PathName,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SetCircuitRequest>,
 ) -> Outcome<CircuitBreaker> {
     let SetCircuitRequest { state } = input.body().await?;
@@ -32,8 +32,8 @@ pub(super) async fn set(
         Some("closed") => false,
         _ => return Err(AdminError::invalid("state", "must be `open` or `closed`")),
     };
-    let circuit = circuits::set_for_target(&admin.app, &target, open, &who.actor.to_string()).await?;
-    tracing::info!(circuit = %target, open, by = %who.actor, "an operator changed the state of a circuit breaker");
+    let circuit = circuits::set_for_target(&admin.app, &target, open, &principal.actor.to_string()).await?;
+    tracing::info!(circuit = %target, open, by = %principal.actor, "an operator changed the state of a circuit breaker");
     Ok(Reply::ok(&circuit))
 }
 

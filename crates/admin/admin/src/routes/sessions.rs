@@ -48,18 +48,18 @@ pub(super) async fn show(
 
 pub(super) async fn stop(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     input: Input<SessionQuery>,
 ) -> Outcome<AgentSession> {
     let scope = find(&admin, &name, input.query()?).await?;
-    admin.sessions.stop(scope, &who.actor.to_string()).await?;
+    admin.sessions.stop(scope, &principal.actor.to_string()).await?;
     respond(&admin, scope).await
 }
 
 pub(super) async fn extend(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(name): PathName,
     mut input: Input<SessionQuery, ExtendSessionRequest>,
 ) -> Outcome<AgentSession> {
@@ -68,7 +68,7 @@ pub(super) async fn extend(
     if let Some(session) = admin.sessions.get(scope) {
         check_extension(&session, tokens, cost)?;
     }
-    admin.sessions.extend(scope, tokens.unwrap_or(0), cost.unwrap_or(0), &who.actor.to_string()).await?;
+    admin.sessions.extend(scope, tokens.unwrap_or(0), cost.unwrap_or(0), &principal.actor.to_string()).await?;
     respond(&admin, scope).await
 }
 

@@ -17,30 +17,36 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<Target
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(target): PathName,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SetTargetKeyRequest>,
 ) -> Outcome<TargetKeyOutcome> {
     let SetTargetKeyRequest { key, options: TargetKeyOptions { only, untested } } = input.body().await?;
     let key = key
         .filter(|key| !key.is_empty())
         .ok_or_else(|| AdminError::invalid("key", "Specify the new provider API key in `key`."))?;
-    change(&admin, &who, TargetKeyChange { target, key: Some(key), only, untested, by: who.actor.to_string() }).await
+    change(
+        &admin,
+        &principal,
+        TargetKeyChange { target, key: Some(key), only, untested, by: principal.actor.to_string() },
+    )
+    .await
 }
 
 pub(super) async fn unset(
     State(admin): State<Admin>,
     PathName(target): PathName,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<TargetKeyOptions>,
 ) -> Outcome<TargetKeyOutcome> {
     let TargetKeyOptions { only, untested } = input.query()?;
-    change(&admin, &who, TargetKeyChange { target, key: None, only, untested, by: who.actor.to_string() }).await
+    change(&admin, &principal, TargetKeyChange { target, key: None, only, untested, by: principal.actor.to_string() })
+        .await
 }
 
-async fn change(admin: &Admin, who: &AdminPrincipal, change: TargetKeyChange) -> Outcome<TargetKeyOutcome> {
+async fn change(admin: &Admin, principal: &AdminPrincipal, change: TargetKeyChange) -> Outcome<TargetKeyOutcome> {
     // The route audits only a successful change, but a rejected key has also reached the provider.
     let audit_test = admin.identity.record_audit(ExternalChange {
-        actor: who.actor.clone(),
+        actor: principal.actor.clone(),
         action: "target_key.test".to_owned(),
         target_kind: "target-key",
         target_name: change.target.clone(),

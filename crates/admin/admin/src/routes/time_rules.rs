@@ -23,29 +23,29 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(rule): PathName, _
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(rule): PathName,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SetScheduleRequest>,
 ) -> Outcome<Schedule> {
     let edit = input.body().await?;
-    let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
-    tracing::info!(rule = view.name, by = %who.actor, "saved a schedule");
+    let view = admin.time_rules.set(&rule, edit, &principal.actor.to_string()).await?;
+    tracing::info!(rule = view.name, by = %principal.actor, "saved a schedule");
     Ok(Reply::ok(&view))
 }
 
 pub(super) async fn remove(
     State(admin): State<Admin>,
     PathName(rule): PathName,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     _: Input,
 ) -> Outcome<Schedule> {
-    let view = admin.time_rules.remove(&rule, &who.actor.to_string()).await?;
-    tracing::info!(rule = view.name, by = %who.actor, "deleted a schedule");
+    let view = admin.time_rules.remove(&rule, &principal.actor.to_string()).await?;
+    tracing::info!(rule = view.name, by = %principal.actor, "deleted a schedule");
     Ok(Reply::ok(&view))
 }
 
 /// Rejects `keep` from a caller who cannot override schedules.
-pub(super) fn check_keep(who: &AdminPrincipal, keep: bool) -> Result<(), AdminError> {
-    if keep { who.authorize(Action::OverrideSchedule) } else { Ok(()) }
+pub(super) fn check_keep(principal: &AdminPrincipal, keep: bool) -> Result<(), AdminError> {
+    if keep { principal.authorize(Action::OverrideSchedule) } else { Ok(()) }
 }
 
 /// Stops active schedules from overwriting limits that were set manually. This lasts until the next schedule
@@ -56,12 +56,12 @@ pub(super) async fn pin_limits(
     limits: &LimitsChange,
     priority: bool,
     keep: bool,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
 ) -> Result<(), AdminError> {
-    if who.authorize(Action::OverrideSchedule).is_err() {
+    if principal.authorize(Action::OverrideSchedule).is_err() {
         // A lead's limits apply outside the hours of an admin's schedule.
         return Ok(());
     }
     let kinds = limits.timed_kinds().into_iter().chain(priority.then_some(TimedKind::Priority)).collect();
-    admin.time_rules.pin_limits(ManualLimits { scope, kinds, keep }, &who.actor.to_string()).await
+    admin.time_rules.pin_limits(ManualLimits { scope, kinds, keep }, &principal.actor.to_string()).await
 }

@@ -53,7 +53,7 @@ impl UnpricedModels {
     fn reachable<'a>(&'a self, allowed: &'a ModelPatterns) -> impl Iterator<Item = &'a str> {
         let may_use = move |name: &String| {
             allowed.allows(name)
-                || name.contains('*') && allowed.iter().any(|own| ModelPatterns::new([name]).allows(own))
+                || name.contains('*') && allowed.iter().any(|pattern| ModelPatterns::new([name]).allows(pattern))
         };
         self.0.iter().filter(move |(_, names)| names.iter().any(may_use)).map(|(model, _)| model.as_str())
     }
@@ -133,12 +133,12 @@ async fn find_exposure(admin: &Admin, unpriced: &UnpricedModels, owner: Option<S
 
 /// Returns the findings of `gateway doctor` about prices. They are omitted while the database is unavailable.
 pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
-    let finding = |kind: &str, what: String, hits: String, next: String| Finding {
+    let finding = |kind: &str, summary: String, impact: String, next: String| Finding {
         kind: kind.to_owned(),
         severity: "warning".to_owned(),
         since: rfc3339(base::clock::wall_us()),
-        what,
-        hits,
+        what: summary,
+        hits: impact,
         next,
         ..Finding::default()
     };

@@ -12,8 +12,8 @@ fn has_id(by: GroupBy) -> bool {
 }
 
 /// Returns the display value for a group: its name if it has one.
-fn group_label(by: GroupBy, of: &str, name: Option<&String>) -> String {
-    if has_id(by) { name.cloned().unwrap_or_else(|| of.to_owned()) } else { of.to_owned() }
+fn group_label(by: GroupBy, value: &str, name: Option<&String>) -> String {
+    if has_id(by) { name.cloned().unwrap_or_else(|| value.to_owned()) } else { value.to_owned() }
 }
 
 /// Converts report rows to their API form, with one field for each dimension and an ID field next to each name.
@@ -114,7 +114,7 @@ pub(super) async fn as_workbook(by: &[GroupBy], rows: &[ReportRow]) -> Result<Ve
     let text = as_csv(by, rows);
     let workbook = tokio::task::spawn_blocking(move || crate::reports::workbook::from_csv(text.as_bytes())).await;
     let workbook = workbook.map_err(|error| AdminError::invalid("format", error.to_string()))?;
-    workbook.map_err(|why| AdminError::invalid("format", why.to_string()))
+    workbook.map_err(|problem| AdminError::invalid("format", problem.to_string()))
 }
 
 /// The numeric columns of a report. New columns go at the end, because scripts can read columns by position.

@@ -20,7 +20,7 @@ const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.
 
 pub(super) async fn summarize(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<UsageSummaryQuery>,
 ) -> Outcome<UsageSummary> {
     let UsageSummaryQuery { period: period_fields, by, format, filter } = input.query()?;
@@ -32,9 +32,9 @@ pub(super) async fn summarize(
     let is_csv =
         is_focus || is_workbook || parse_format(format.as_deref()).map_err(unknown_format)? == Some(Format::Csv);
     let mut filter = resolve_filter(&admin, filter).await?;
-    if let Some(own) = who.team()? {
-        who.require_view(filter.team.or(Some(own)))?;
-        filter.team = Some(own);
+    if let Some(own_team) = principal.team()? {
+        principal.require_view(filter.team.or(Some(own_team)))?;
+        filter.team = Some(own_team);
     }
     if is_focus {
         return Ok(file(CSV, focus_export::export(&admin, filter, period).await?));

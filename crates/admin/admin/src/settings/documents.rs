@@ -195,19 +195,19 @@ impl<K: Kind> Documents<K> {
         let mut changes = self.0.leader.group().with_machine(Replica::changes);
         loop {
             let number = K::version(&changes.borrow_and_update());
-            let standing = self.sync_once().await;
-            match standing {
+            let status = self.sync_once().await;
+            match status {
                 SyncStatus::Holds => reporter.success(),
                 SyncStatus::Ahead => reporter.skip(),
                 SyncStatus::Lacks | SyncStatus::Unusable => {
                     reporter.failure(&"this node does not have the latest version of the settings")
                 }
             }
-            if let Some(settled) = settled.take_if(|_| standing != SyncStatus::Lacks) {
+            if let Some(settled) = settled.take_if(|_| status != SyncStatus::Lacks) {
                 // Startup may have stopped waiting.
                 let _ = settled.send(());
             }
-            let wait = if standing == SyncStatus::Lacks { RETRY_DELAY } else { POLL_INTERVAL };
+            let wait = if status == SyncStatus::Lacks { RETRY_DELAY } else { POLL_INTERVAL };
             let changed = changes.wait_for(|versions| K::version(versions) != number);
             // A closed channel means that Raft has stopped, and the node is shutting down.
             if tokio::time::timeout(wait, changed).await.is_ok_and(|changed| changed.is_err()) {
@@ -219,9 +219,9 @@ impl<K: Kind> Documents<K> {
     /// Applies the document that the ledger refers to. If this node lacks the document, immediately requests it from
     /// the other nodes.
     async fn sync_once(&self) -> SyncStatus {
-        let standing = self.apply_stored().await;
-        if standing != SyncStatus::Lacks {
-            return standing;
+        let status = self.apply_stored().await;
+        if status != SyncStatus::Lacks {
+            return status;
         }
         let wanted = self.0.current_ref().hash;
         let message = SettingsMessage {
@@ -229,9 +229,9 @@ impl<K: Kind> Documents<K> {
             ..SettingsMessage::default()
         };
         // Use the first response that contains the document, because another node may be unreachable.
-        let mut answers = self.query_peers(&message, TRANSFER_TIMEOUT);
-        while let Some((node, answer)) = answers.next().await {
-            let given = answer.map(|answer| answer.given).unwrap_or_default();
+        let mut responses = self.query_peers(&message, TRANSFER_TIMEOUT);
+        while let Some((node, response)) = responses.next().await {
+            let given = response.map(|response| response.given).unwrap_or_default();
             if given.is_empty() {
                 continue;
             }
@@ -248,7 +248,7 @@ impl<K: Kind> Documents<K> {
                 }
             }
         }
-        standing
+        status
     }
 
     async fn apply_stored(&self) -> SyncStatus {
@@ -259,21 +259,21 @@ impl<K: Kind> Documents<K> {
     fn query_peers(
         &self,
         message: &SettingsMessage,
-        within: Duration,
+        timeout: Duration,
     ) -> FuturesUnordered<BoxFuture<'_, PeerResponse>> {
         let group = self.0.leader.group();
-        let own = group.identity().node_id;
-        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
-        let ask = |id| -> BoxFuture<'_, PeerResponse> {
+        let own_id = group.identity().node_id;
+        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
+        let query_peer = |id| -> BoxFuture<'_, PeerResponse> {
             let message = message.clone();
-            Box::pin(async move { (id, group.exchange(id, message, within).await.map_err(|error| error.to_string())) })
+            Box::pin(async move { (id, group.exchange(id, message, timeout).await.map_err(|error| error.to_string())) })
         };
-        others.map(ask).collect()
+        others.map(query_peer).collect()
     }
 
     /// Returns the documents that each node has, including this node, sorted by node ID.
     async fn nodes(&self, hash: Hash) -> Vec<PeerResponse> {
-        let own = self.0.leader.group().identity().node_id;
+        let own_id = self.0.leader.group().identity().node_id;
         let known = self
             .with_store(|_, store| peer_messages::inventory(K::PREFIX, store.documents()))
             .await
@@ -283,7 +283,7 @@ impl<K: Kind> Documents<K> {
             version: Version { number: u64::MAX, node: 0 },
             ..peer_messages::fetch_request(K::PREFIX, &hash)
         };
-        let mut all = vec![(own, Ok(SettingsMessage { known, ..SettingsMessage::default() }))];
+        let mut all = vec![(own_id, Ok(SettingsMessage { known, ..SettingsMessage::default() }))];
         let message = SettingsMessage { known: vec![known_here], ..SettingsMessage::default() };
         all.extend(self.query_peers(&message, PEER_TIMEOUT).collect::<Vec<_>>().await);
         all.sort_by_key(|(id, _)| *id);
@@ -298,17 +298,17 @@ impl<K: Kind> Documents<K> {
     /// Returns the ledger's reference to the document, and whether each node has applied it. The list of nodes is empty
     /// if there has never been a document.
     pub(crate) async fn sync_status(&self) -> (DocumentRef, Vec<NodeSyncStatus>) {
-        let named = self.0.current_ref();
-        let nodes = match named.number {
+        let reference = self.0.current_ref();
+        let nodes = match reference.number {
             0 => Vec::new(),
             _ => self
-                .nodes(named.hash)
+                .nodes(reference.hash)
                 .await
                 .iter()
-                .map(|answer| peer_messages::sync_status(K::PREFIX, answer, &named.hash))
+                .map(|response| peer_messages::sync_status(K::PREFIX, response, &reference.hash))
                 .collect(),
         };
-        (named, nodes)
+        (reference, nodes)
     }
 
     /// Catches up with the cluster, and returns whether the latest document is then in effect on this node.
@@ -317,33 +317,33 @@ impl<K: Kind> Documents<K> {
     }
 
     /// Replicates the document that `edit` returns, if any, to all nodes. Returns whether there was a new document.
-    /// `may` checks the ledger's state first.
+    /// `precheck` checks the ledger's state first.
     pub(crate) async fn change(
         &self,
         version: Option<u64>,
         by: &str,
-        may: impl FnOnce(&State) -> Result<(), AdminError>,
+        precheck: impl FnOnce(&State) -> Result<(), AdminError>,
         edit: impl FnOnce(CurrentDocument) -> Result<Option<NextDocument>, AdminError> + Send + 'static,
     ) -> Result<bool, AdminError> {
         let _one = self.0.changing.lock().await;
         if !self.0.leader.catch_up().await {
             return Err(AdminError::Unavailable("a majority of the group".to_owned()));
         }
-        let named = self.0.leader.with_state(|state| may(state).map(|()| K::current_ref(state)))?;
-        if version.is_some_and(|version| version != named.number) {
+        let reference = self.0.leader.with_state(|state| precheck(state).map(|()| K::current_ref(state)))?;
+        if version.is_some_and(|version| version != reference.number) {
             return Err(stale_error::<K>());
         }
-        let standing = self.sync_once().await;
-        if standing == SyncStatus::Unusable {
+        let status = self.sync_once().await;
+        if status == SyncStatus::Unusable {
             let problem = "This node's version does not support the cluster's current settings. Upgrade the node, or \
                 send the request to another node.";
             return Err(AdminError::Conflict { field: "version".to_owned(), problem: problem.to_owned() });
         }
-        let number = named.number + 1;
+        let number = reference.number + 1;
         // The edit can be slow, so it runs on a blocking thread.
         let edited = self.with_store(move |_, store| {
             let body = store.documents().active().map(|written| written.body.clone());
-            let is_lost = standing == SyncStatus::Lacks;
+            let is_lost = status == SyncStatus::Lacks;
             edit(CurrentDocument { number, body: body.filter(|_| !is_lost && number > 1), is_lost })
         });
         let Some(NextDocument { body, acts }) = edited.await.ok_or(AdminError::Internal)?? else { return Ok(false) };
@@ -368,38 +368,38 @@ impl<K: Kind> Documents<K> {
     }
 
     /// Stores a document on a majority of the voters, and then records the reference in the ledger.
-    async fn commit(&self, written: VersionedDocument, named: DocumentRef, by: &str) -> Result<(), AdminError> {
-        let given = peer_messages::setting(K::PREFIX, &named.hash, &written);
+    async fn commit(&self, written: VersionedDocument, reference: DocumentRef, by: &str) -> Result<(), AdminError> {
+        let given = peer_messages::setting(K::PREFIX, &reference.hash, &written);
         let kept = self.with_store(move |_, store| store.add(written)).await;
         kept.ok_or(AdminError::Internal)?.map_err(|cause| {
             tracing::error!(%cause, what = K::DESCRIPTION, "failed to write the cluster's settings to disk");
             AdminError::Internal
         })?;
-        let within = PEER_TIMEOUT + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
+        let timeout = PEER_TIMEOUT + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
         let message = SettingsMessage { given: vec![given], ..SettingsMessage::default() };
-        let others: Vec<PeerResponse> = self.query_peers(&message, within).collect().await;
+        let others: Vec<PeerResponse> = self.query_peers(&message, timeout).collect().await;
         let group = self.0.leader.group();
-        let own = group.identity().node_id;
+        let own_id = group.identity().node_id;
         let voters: Vec<u64> =
             group.members().into_iter().filter(|member| member.role == Role::Voter).map(|member| member.id).collect();
-        let has_it = |id: &u64| {
-            *id == own
-                || others
-                    .iter()
-                    .any(|(other, answer)| other == id && peer_messages::has_document(K::PREFIX, answer, &named.hash))
+        let has_stored = |id: &u64| {
+            *id == own_id
+                || others.iter().any(|(other, response)| {
+                    other == id && peer_messages::has_document(K::PREFIX, response, &reference.hash)
+                })
         };
-        if voters.iter().filter(|id| has_it(id)).count() * 2 <= voters.len() {
-            for (node, answer) in &others {
-                if let Err(why) = answer {
+        if voters.iter().filter(|id| has_stored(id)).count() * 2 <= voters.len() {
+            for (node, response) in &others {
+                if let Err(why) = response {
                     tracing::warn!(node, why, what = K::DESCRIPTION, "a node did not accept the new settings");
                 }
             }
             return Err(AdminError::Unavailable("a majority of the nodes".to_owned()));
         }
-        match self.0.leader.propose(vec![K::op(named, by)]).await {
+        match self.0.leader.propose(vec![K::op(reference, by)]).await {
             Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
             // Another node may have made the same change.
-            Ok(_) if self.0.current_ref().hash == named.hash => Ok(()),
+            Ok(_) if self.0.current_ref().hash == reference.hash => Ok(()),
             Ok(_) => Err(stale_error::<K>()),
             Err(ProposeError::Indeterminate) => {
                 Err(AdminError::Indeterminate(format!("Run `{}` before you try again.", K::SHOW_COMMAND)))
@@ -422,15 +422,15 @@ impl<K: Kind> Documents<K> {
     /// Handles a peer message about these documents.
     pub(crate) fn handle_message(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
-            let answer = self.with_store(move |_, store| {
+            let response = self.with_store(move |_, store| {
                 store_received::<K>(store, message.given)?;
-                let held = store.documents();
+                let stored = store.documents();
                 Ok(SettingsMessage {
-                    given: peer_messages::requested_documents(K::PREFIX, held, &message.known),
-                    known: peer_messages::inventory(K::PREFIX, held),
+                    given: peer_messages::requested_documents(K::PREFIX, stored, &message.known),
+                    known: peer_messages::inventory(K::PREFIX, stored),
                 })
             });
-            answer.await.unwrap_or_else(|| Err("the node failed to read its stored settings".to_owned()))
+            response.await.unwrap_or_else(|| Err("the node failed to read its stored settings".to_owned()))
         })
     }
 }
@@ -443,27 +443,27 @@ impl<K: Kind> DocumentsInner<K> {
 
     /// Applies the document that the ledger refers to, if it is in this node's store.
     fn apply_stored(&self, store: &mut Store) -> SyncStatus {
-        let named = self.current_ref();
-        let held = store.documents();
-        if named.number == 0 {
+        let reference = self.current_ref();
+        let stored = store.documents();
+        if reference.number == 0 {
             return SyncStatus::Holds;
         }
-        let Some(written) = held.documents.get(&named.hash).cloned() else {
-            if held.active().is_some_and(|present| present.version.number > named.number) {
+        let Some(written) = stored.documents.get(&reference.hash).cloned() else {
+            if stored.active().is_some_and(|present| present.version.number > reference.number) {
                 return SyncStatus::Ahead;
             }
-            self.kind.set_behind(named.acts);
+            self.kind.set_behind(reference.acts);
             return SyncStatus::Lacks;
         };
-        if held.in_force == Some(named.hash) && self.kind.active_version() == Some(named.number) {
+        if stored.in_force == Some(reference.hash) && self.kind.active_version() == Some(reference.number) {
             self.kind.set_behind(false);
             return SyncStatus::Holds;
         }
         if !self.apply(&written) {
-            self.kind.set_behind(named.acts);
+            self.kind.set_behind(reference.acts);
             return SyncStatus::Unusable;
         }
-        if let Err(cause) = store.activate(named.hash) {
+        if let Err(cause) = store.activate(reference.hash) {
             tracing::error!(%cause, what = K::DESCRIPTION, "applied the cluster's settings but failed to write them to disk; \
                 this node will fetch them again after a restart");
         }
@@ -471,11 +471,11 @@ impl<K: Kind> DocumentsInner<K> {
     }
 
     fn apply(&self, written: &VersionedDocument) -> bool {
-        let is_in_force = self.kind.apply(&written.body);
-        if is_in_force {
+        let is_applied = self.kind.apply(&written.body);
+        if is_applied {
             tracing::info!(number = written.version.number, "applied the {}", K::DESCRIPTION);
         }
-        is_in_force
+        is_applied
     }
 }
 
@@ -490,9 +490,9 @@ fn store_received<K: Kind>(store: &mut Store, given: Vec<raft::Setting>) -> Resu
 }
 
 fn stale_error<K: Kind>() -> AdminError {
-    let what = K::DESCRIPTION;
+    let description = K::DESCRIPTION;
     AdminError::Stale(format!(
-        "The {what} were changed by another request. Review them with `{}` and try again.",
+        "The {description} were changed by another request. Review them with `{}` and try again.",
         K::SHOW_COMMAND
     ))
 }

@@ -73,9 +73,9 @@ pub fn added_models(data_dir: &Path) -> AddedModels {
     }
     let file = private_file::read::<File>(&data_dir.join(Models::FILE)).ok().flatten();
     let found = file.and_then(|file| {
-        let in_force = file.in_force?;
-        let is_it = |row: &Row| crate::settings::documents::hash(&row.body) == in_force;
-        read(&file.documents.into_iter().find(is_it)?.body)
+        let active_hash = file.in_force?;
+        let is_active = |row: &Row| crate::settings::documents::hash(&row.body) == active_hash;
+        read(&file.documents.into_iter().find(is_active)?.body)
     });
     found.unwrap_or_default().added
 }
@@ -190,12 +190,12 @@ impl ModelDocuments {
 
     /// Catches up with the cluster's models. Concurrent callers share a single query to the cluster.
     pub(crate) async fn catch_up(&self) {
-        let mut asked = self.asked.lock().await;
-        if asked.is_some_and(|at| at.elapsed() < CATCH_UP_INTERVAL) {
+        let mut last_catch_up = self.asked.lock().await;
+        if last_catch_up.is_some_and(|at| at.elapsed() < CATCH_UP_INTERVAL) {
             return;
         }
         self.documents.catch_up().await;
-        *asked = Some(Instant::now());
+        *last_catch_up = Some(Instant::now());
     }
 
     /// Loads the models and aliases from the node's changed configuration file. Also creates the pools that the ledger
@@ -237,7 +237,7 @@ impl ModelDocuments {
     /// retried, unless `version` is given.
     pub(crate) async fn change(&self, edit: ModelEdit, version: Option<u64>, by: &str) -> Result<u64, AdminError> {
         let ModelEdit { edit, named } = edit;
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
             let before = self.documents.kind().app.pools.served_config();
             let mut added = before.added.clone();
@@ -245,9 +245,9 @@ impl ModelDocuments {
             let (served, _) = before.file.with_added(&added);
             self.create_pools(&served).await;
             let outcome = self.commit(edit.clone(), named.clone(), version, by).await;
-            tries += 1;
+            attempts += 1;
             match outcome {
-                Err(AdminError::Stale(_)) if version.is_none() && tries < ATTEMPTS_MAX => {}
+                Err(AdminError::Stale(_)) if version.is_none() && attempts < ATTEMPTS_MAX => {}
                 Err(error) => return Err(error),
                 Ok(plan) => {
                     plan.apply(&self.limits).await?;
@@ -261,14 +261,14 @@ impl ModelDocuments {
     async fn commit(
         &self,
         edit: Edit,
-        named: SpecifiedKeys,
+        specified_keys: SpecifiedKeys,
         version: Option<u64>,
         by: &str,
     ) -> Result<EditPlan, AdminError> {
         let limits = self.limits.clone();
         let (send_plan, plan) = tokio::sync::oneshot::channel();
         let app = self.documents.kind().app.clone();
-        let who = by.to_owned();
+        let actor = by.to_owned();
         let next = move |CurrentDocument { number, body, is_lost }: CurrentDocument| {
             if is_lost {
                 let problem = "None of the reachable nodes has the cluster's model settings. Start the nodes that are \
@@ -283,7 +283,7 @@ impl ModelDocuments {
             let configured = app.pools.served_config();
             let known = ServedConfig { added: before.clone(), ..(*configured).clone() };
             edit(&mut document.added, &known)?;
-            let plan = EditPlan::new(&limits, &configured.file, &before, &document.added, &named);
+            let plan = EditPlan::new(&limits, &configured.file, &before, &document.added, &specified_keys);
             let replaced = plan.models_before(&limits, &configured.file, &before);
             // The receiver is gone only if the request was canceled.
             let _ = send_plan.send(plan);
@@ -292,7 +292,7 @@ impl ModelDocuments {
             }
             check(&configured.file, &before, &document.added)?;
             document.number = number;
-            document.history.record(number, clock::wall_us(), &who, &replaced, &document.added);
+            document.history.record(number, clock::wall_us(), &actor, &replaced, &document.added);
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
             Ok(Some(NextDocument { body, acts: false }))
         };

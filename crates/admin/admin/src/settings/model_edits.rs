@@ -108,12 +108,12 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
         if change.target.is_some() || change.without_target.is_some() {
             let mut targets = model_targets(&name, model, configured);
             change.target.iter().for_each(|target| merge(&mut targets, target));
-            if let Some(gone) = &change.without_target {
+            if let Some(removed) = &change.without_target {
                 let before = targets.len();
-                targets.retain(|target| target["name"] != **gone);
+                targets.retain(|target| target["name"] != **removed);
                 if targets.len() == before {
                     return Err(AdminError::Unknown(format!(
-                        "Model \"{name}\" has no target named \"{gone}\". Run `gateway model target list` to see all \
+                        "Model \"{name}\" has no target named \"{removed}\". Run `gateway model target list` to see all \
                          targets."
                     )));
                 }
@@ -254,11 +254,11 @@ fn model_targets(name: &str, model: &mut AddedModel, configured: &ServedConfig) 
 }
 
 fn merge(targets: &mut Vec<Value>, change: &Map<String, Value>) {
-    let place = targets.iter().position(|target| target.get("name") == change.get("name")).unwrap_or_else(|| {
+    let index = targets.iter().position(|target| target.get("name") == change.get("name")).unwrap_or_else(|| {
         targets.push(Value::Object(Map::new()));
         targets.len() - 1
     });
-    let Some(target) = targets[place].as_object_mut() else { return };
+    let Some(target) = targets[index].as_object_mut() else { return };
     other_units(change).for_each(|key| _ = target.remove(key));
     for (key, value) in change {
         match value {
@@ -340,17 +340,18 @@ mod tests {
         let itself = json!({ "name": "m", "base_url": "http://one/v1", "api_key": "sk-1" });
         let expected = json!({ "max_rps": 5, "targets": [itself, { "name": "east", "base_url": "http://east/v1" }] });
         assert_eq!(Value::Object(added.models["m"].fields.clone()), expected);
-        let gone = ModelChange { without_target: Some("m".into()), ..ModelChange::default() };
-        done(&mut added, &set("m".into(), gone.clone()).unwrap()).unwrap();
+        let removal = ModelChange { without_target: Some("m".into()), ..ModelChange::default() };
+        done(&mut added, &set("m".into(), removal.clone()).unwrap()).unwrap();
         assert!(
-            done(&mut added, &set("m".into(), gone).unwrap())
+            done(&mut added, &set("m".into(), removal).unwrap())
                 .unwrap_err()
                 .contains("Model \"m\" has no target named \"m\".")
         );
 
         // A model from the file keeps its API key on its original target.
-        let beside = ModelChange { over_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
-        done(&mut added, &set("gpt-4".into(), beside).unwrap()).unwrap();
+        let addition =
+            ModelChange { over_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
+        done(&mut added, &set("gpt-4".into(), addition).unwrap()).unwrap();
         let (served, problems) = configured().file.with_added(&added);
         let keys = served.provider.local.pools["gpt-4"].targets.iter().map(|one| one.api_key.reveal().unwrap());
         assert_eq!((keys.collect::<Vec<_>>(), problems), (vec!["sk-file".to_owned(), String::new()], Vec::new()));

@@ -38,9 +38,9 @@ fn describe(Problem { key, message }: &Problem, in_use: Option<&str>) -> String 
     }
     .unwrap_or((path, ""));
     if let Some(deleted) = in_use {
-        let place = if setting.is_empty() { String::new() } else { format!(" in `{setting}`") };
+        let location = if setting.is_empty() { String::new() } else { format!(" in `{setting}`") };
         return format!(
-            "Cannot delete model \"{deleted}\", because {kind} \"{name}\" refers to it{place}. Update or delete that \
+            "Cannot delete model \"{deleted}\", because {kind} \"{name}\" refers to it{location}. Update or delete that \
              {kind} first."
         );
     }

@@ -157,7 +157,7 @@ impl RuleDocuments {
                 return Ok(None);
             }
             rules.check().map_err(AdminError::from)?;
-            let acts = rules.rules.values().any(|rule| rule.strictest_mode().is_enforcing());
+            let is_required = rules.rules.values().any(|rule| rule.strictest_mode().is_enforcing());
             let secret = before.map_or_else(new_secret, |document| Ok(document.secret))?;
             let mut next = RulesDocument { number, secret, rules, before: known.rules };
             let mut body = encode(&next);
@@ -165,7 +165,7 @@ impl RuleDocuments {
                 next.before = None;
                 body = encode(&next);
             }
-            Ok(Some(NextDocument { body, acts }))
+            Ok(Some(NextDocument { body, acts: is_required }))
         };
         self.0.change(version, &by, |state| require_release("guardrails", 2, state), edit).await?;
         Ok(self.state().await)

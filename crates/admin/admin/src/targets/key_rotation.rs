@@ -106,8 +106,8 @@ impl TargetKeys {
     /// member then has.
     async fn exchange_with_peers(&self, given: Vec<Setting>) -> Vec<(u64, Result<Vec<KnownSetting>, String>)> {
         let group = &self.0.group;
-        let own = group.identity().node_id;
-        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
+        let own_id = group.identity().node_id;
+        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
         let others: Vec<u64> = others.collect();
         if others.is_empty() {
             return Vec::new();
@@ -118,11 +118,11 @@ impl TargetKeys {
             async move {
                 let SettingsMessage { given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
                     Ok(response) => response,
-                    Err(why) => return (id, Err(why.to_string())),
+                    Err(error) => return (id, Err(error.to_string())),
                 };
                 if !given.is_empty() {
-                    let taken = self.with_store(move |shared, store| shared.merge_received(store, given)).await;
-                    if let Some(Err(cause)) = taken {
+                    let merged = self.with_store(move |shared, store| shared.merge_received(store, given)).await;
+                    if let Some(Err(cause)) = merged {
                         tracing::error!(%cause, "failed to write provider API keys to disk; this node continues to \
                             use the previous keys");
                     }
@@ -146,22 +146,22 @@ impl TargetKeys {
         before_test: impl Future<Output = ()>,
     ) -> Result<TargetKeyOutcome, AdminError> {
         let TargetKeyChange { target, key, only, untested, by } = change;
-        let sites = self.0.matching_targets(&target, only)?;
-        let (base, credentials) = sites.first().and_then(HttpTarget::http).ok_or(AdminError::Internal)?;
+        let matching = self.0.matching_targets(&target, only)?;
+        let (base, credentials) = matching.first().and_then(HttpTarget::http).ok_or(AdminError::Internal)?;
         let credential = match &key {
             Some(key) => credentials.form.credential(key).map_err(|problem| AdminError::invalid("key", problem))?,
             None => credentials.configured.clone(),
         };
-        let tried = match untested {
+        let check_result = match untested {
             true => KeyCheckResult::Unknown("the test was skipped on request"),
             false => {
                 before_test.await;
-                self.0.app.client.check_key(sites[0].target.dialect, base, credential.as_ref()).await
+                self.0.app.client.check_key(matching[0].target.dialect, base, credential.as_ref()).await
             }
         };
-        let untested_because = match tried {
+        let untested_reason = match check_result {
             KeyCheckResult::Good => None,
-            KeyCheckResult::Unknown(why) => Some(why.to_owned()),
+            KeyCheckResult::Unknown(reason) => Some(reason.to_owned()),
             KeyCheckResult::Refused(status) => {
                 let problem = format!(
                     "The provider rejected the API key for target \"{target}\" with status {status}. No changes were \
@@ -169,32 +169,32 @@ impl TargetKeys {
                 );
                 return Err(AdminError::invalid("key", problem));
             }
-            KeyCheckResult::Unanswered(why) => {
+            KeyCheckResult::Unanswered(reason) => {
                 let problem = format!(
                     "The API key for target \"{target}\" could not be tested: {} No changes were saved. To save \
                      without testing, set `untested` to true (CLI: --untested).",
-                    crate::format::ensure_period(&why)
+                    crate::format::ensure_period(&reason)
                 );
                 return Err(AdminError::invalid("key", problem));
             }
         };
-        let changed: Vec<TargetName> = sites.iter().map(|site| site.of.clone()).collect();
-        let names = sites.clone();
-        let who = by.clone();
-        let given = self.with_store(move |shared, store| shared.write(store, &names, key.as_deref(), &who)).await;
+        let changed: Vec<TargetName> = matching.iter().map(|http_target| http_target.of.clone()).collect();
+        let names = matching.clone();
+        let actor = by.clone();
+        let given = self.with_store(move |shared, store| shared.write(store, &names, key.as_deref(), &actor)).await;
         let given = given.ok_or(AdminError::Internal)?.map_err(|cause| {
             tracing::error!(%cause, "failed to write provider API keys to disk");
             AdminError::Internal
         })?;
-        tracing::info!(target_key = %target, targets = sites.len(), %by, "replaced the provider API key of a target");
+        tracing::info!(target_key = %target, targets = matching.len(), %by, "replaced the provider API key of a target");
         let message = self.exchange_with_peers(given).await;
-        if untested_because.is_none() {
-            self.close_circuits(&sites, &by).await;
+        if untested_reason.is_none() {
+            self.close_circuits(&matching, &by).await;
         }
         let mut target_keys = self.views(message).await;
-        target_keys.retain(|of, _| changed.contains(of));
+        target_keys.retain(|target_name, _| changed.contains(target_name));
         let target_keys = target_keys.into_values().collect();
-        Ok(TargetKeyOutcome { tested: untested_because.is_none(), untested_because, target_keys })
+        Ok(TargetKeyOutcome { tested: untested_reason.is_none(), untested_because: untested_reason, target_keys })
     }
 
     /// Stores the marketplace account on all nodes.
@@ -209,9 +209,9 @@ impl TargetKeys {
     }
 
     /// Closes the circuit breakers that failures opened, because the provider now responds and accepts the key.
-    async fn close_circuits(&self, sites: &[HttpTarget], by: &str) {
+    async fn close_circuits(&self, targets: &[HttpTarget], by: &str) {
         let known = &self.0.app.routing_policy.circuits;
-        for name in sites.iter().map(|site| &site.target.name).collect::<std::collections::BTreeSet<_>>() {
+        for name in targets.iter().map(|target| &target.target.name).collect::<std::collections::BTreeSet<_>>() {
             let circuit = circuits::for_target(known, name);
             if circuit.state == "closed" || circuit.by_hand {
                 continue;
@@ -228,15 +228,15 @@ impl TargetKeys {
 
     /// Builds the view of each change that still has an effect, given the other nodes' versions.
     async fn views(&self, others: Vec<(u64, Result<Vec<KnownSetting>, String>)>) -> BTreeMap<TargetName, TargetKey> {
-        let own = self.0.group.identity().node_id;
+        let own_id = self.0.group.identity().node_id;
         let entries = self.with_store(|_, store| (store.entries().clone(), inventory(store))).await;
         let (entries, ours) = entries.unwrap_or_default();
-        let all: Vec<_> = std::iter::once((own, Ok(ours))).chain(others).collect();
-        let is_of_target = |of: &TargetName, entry: &Entry| {
-            *of != KeySetter::account() && (entry.change.key.is_some() || entry.change.before.is_some())
+        let all: Vec<_> = std::iter::once((own_id, Ok(ours))).chain(others).collect();
+        let is_target_key = |name: &TargetName, entry: &Entry| {
+            *name != KeySetter::account() && (entry.change.key.is_some() || entry.change.before.is_some())
         };
-        let active = entries.into_iter().filter(|(of, entry)| is_of_target(of, entry));
-        active.map(|(of, entry)| (of.clone(), view(of, &entry, &all))).collect()
+        let active = entries.into_iter().filter(|(name, entry)| is_target_key(name, entry));
+        active.map(|(name, entry)| (name.clone(), view(name, &entry, &all))).collect()
     }
 }
 
@@ -249,7 +249,7 @@ impl raft::Settings for TargetKeys {
                 }
                 let theirs: BTreeMap<String, Version> =
                     message.known.into_iter().map(|known| (known.name, known.version)).collect();
-                let settings = store.entries().iter().map(|(of, entry)| setting(of, entry));
+                let settings = store.entries().iter().map(|(name, entry)| setting(name, entry));
                 let is_newer =
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
                 Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: inventory(store) })

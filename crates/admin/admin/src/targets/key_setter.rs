@@ -42,11 +42,13 @@ impl HttpTarget {
 
     /// Returns whether both targets use the same API key, for the same account at the same provider.
     pub(crate) fn shares_key_with(&self, other: &Self) -> bool {
-        let (Some((base, own)), Some((others_base, others))) = (self.http(), other.http()) else { return false };
+        let (Some((base, credentials)), Some((others_base, others))) = (self.http(), other.http()) else {
+            return false;
+        };
         self.target.dialect == other.target.dialect
             && base.origin() == others_base.origin()
-            && own.active().credential == others.active().credential
-            && own.configured == others.configured
+            && credentials.active().credential == others.active().credential
+            && credentials.configured == others.configured
     }
 }
 
@@ -58,10 +60,10 @@ impl KeySetter {
     /// Returns the targets that match `name`. Unless `only` is set, also returns all other targets that use the same
     /// API key.
     pub(crate) fn matching_targets(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
-        let in_full = |site: &HttpTarget| format!("{}@{}", site.of.pool, site.of.target);
-        let mut named: Vec<HttpTarget> = self.targets().filter(|site| in_full(site) == name).collect();
+        let full_name = |target: &HttpTarget| format!("{}@{}", target.of.pool, target.of.target);
+        let mut named: Vec<HttpTarget> = self.targets().filter(|target| full_name(target) == name).collect();
         if named.is_empty() {
-            named = self.targets().filter(|site| site.of.target == name).collect();
+            named = self.targets().filter(|target| target.of.target == name).collect();
         }
         named.sort_by(|one, other| one.of.cmp(&other.of));
         let first = named.first().cloned().ok_or_else(|| AdminError::not_found("target", name))?;
@@ -71,8 +73,8 @@ impl KeySetter {
                 format!("Target \"{name}\" is built in and does not use a provider API key."),
             ));
         };
-        if !named.iter().all(|site| site.shares_key_with(&first)) {
-            let names: Vec<String> = named.iter().map(in_full).collect();
+        if !named.iter().all(|target| target.shares_key_with(&first)) {
+            let names: Vec<String> = named.iter().map(full_name).collect();
             let problem = format!(
                 "More than one model has a target named \"{name}\", and they use different API keys. Specify one of \
                  these: {}.",
@@ -81,16 +83,16 @@ impl KeySetter {
             return Err(AdminError::invalid("target", problem));
         }
         if !only && credentials.active().credential.is_some() {
-            named = self.targets().filter(|site| site.shares_key_with(&first)).collect();
+            named = self.targets().filter(|target| target.shares_key_with(&first)).collect();
         }
         Ok(named)
     }
 
     /// Applies the stored API keys to targets that are about to serve. If the key in the configuration has changed
     /// since a key was stored, the configuration takes precedence.
-    pub(crate) fn init_targets(&self, store: &mut Store, sites: Vec<HttpTarget>) {
+    pub(crate) fn init_targets(&self, store: &mut Store, targets: Vec<HttpTarget>) {
         let mut overruled = Vec::new();
-        for HttpTarget { of, target } in sites.clone() {
+        for HttpTarget { of, target } in targets.clone() {
             let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
             else {
                 continue;
@@ -105,7 +107,7 @@ impl KeySetter {
         if let Err(cause) = store.put(overruled) {
             tracing::error!(%cause, "failed to write provider API keys to disk");
         }
-        self.apply_to(store, sites);
+        self.apply_to(store, targets);
     }
 
     /// Returns the name under which the marketplace account is stored, in the same way as provider API keys.
@@ -137,14 +139,14 @@ impl KeySetter {
         self.apply_to(store, self.targets());
     }
 
-    fn apply_to(&self, store: &Store, sites: impl IntoIterator<Item = HttpTarget>) {
+    fn apply_to(&self, store: &Store, targets: impl IntoIterator<Item = HttpTarget>) {
         let account = store.entries().get(&Self::account()).and_then(|entry| entry.change.key.as_deref());
         match account.map(serde_json::from_str::<Account>) {
             Some(Ok(account)) => self.app.marketplace.set_account(&account),
             Some(Err(_)) => tracing::error!("the marketplace account was saved by a newer version; upgrade this node"),
             None => {}
         }
-        for HttpTarget { of, target } in sites {
+        for HttpTarget { of, target } in targets {
             let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
             else {
                 continue;
@@ -169,17 +171,17 @@ impl KeySetter {
     /// Removes previous API keys whose fallback period has expired.
     pub(crate) fn remove_expired(&self, store: &mut Store) {
         let now_us = clock::wall_us();
-        let is_over = |entry: &Entry| entry.change.before.as_ref().is_some_and(|before| before.until_us <= now_us);
-        let over = store.entries().iter().filter(|(_, entry)| is_over(entry));
-        let over: Vec<(TargetName, Entry)> = over.map(|(of, entry)| (of.clone(), entry.clone())).collect();
-        if over.is_empty() {
+        let is_expired = |entry: &Entry| entry.change.before.as_ref().is_some_and(|before| before.until_us <= now_us);
+        let expired = store.entries().iter().filter(|(_, entry)| is_expired(entry));
+        let expired: Vec<(TargetName, Entry)> = expired.map(|(name, entry)| (name.clone(), entry.clone())).collect();
+        if expired.is_empty() {
             return;
         }
-        let without = |(of, mut entry): (TargetName, Entry)| {
+        let without = |(name, mut entry): (TargetName, Entry)| {
             entry.change.before = None;
-            (of, entry)
+            (name, entry)
         };
-        match store.put(over.into_iter().map(without)) {
+        match store.put(expired.into_iter().map(without)) {
             Ok(()) => self.apply(store),
             Err(cause) => tracing::error!(%cause, "failed to delete an expired provider API key from disk"),
         }
@@ -189,7 +191,7 @@ impl KeySetter {
     pub(crate) fn write(
         &self,
         store: &mut Store,
-        sites: &[HttpTarget],
+        targets: &[HttpTarget],
         key: Option<&str>,
         by: &str,
     ) -> Result<Vec<Setting>, std::io::Error> {
@@ -197,8 +199,8 @@ impl KeySetter {
         let newest = store.entries().values().map(|entry| entry.version.number).max().unwrap_or(0);
         let version = Version { number: now_us.max(newest + 1), node: self.group.identity().node_id };
         let mut changed = Vec::new();
-        for site in sites {
-            let Some((_, credentials)) = site.http() else { continue };
+        for target in targets {
+            let Some((_, credentials)) = target.http() else { continue };
             let ActiveKeys { credential, before } = credentials.active();
             let next = match key {
                 Some(key) => credentials.form.credential(key).ok().flatten(),
@@ -212,9 +214,9 @@ impl KeySetter {
             };
             let change = Change { key: key.map(str::to_owned), before, set_us: now_us, by: by.to_owned() };
             let replaced = KeyFingerprint::from_key(credentials.configured.as_ref());
-            changed.push((site.of.clone(), Entry { version, change, replaced, is_overruled: false }));
+            changed.push((target.of.clone(), Entry { version, change, replaced, is_overruled: false }));
         }
-        let given = changed.iter().map(|(of, entry)| setting(of, entry)).collect();
+        let given = changed.iter().map(|(name, entry)| setting(name, entry)).collect();
         store.put(changed)?;
         self.apply(store);
         Ok(given)
@@ -224,21 +226,23 @@ impl KeySetter {
     pub(crate) fn merge_received(&self, store: &mut Store, given: Vec<Setting>) -> Result<(), String> {
         let configured: BTreeMap<TargetName, Option<KeyFingerprint>> = self
             .targets()
-            .filter_map(|site| Some((site.of.clone(), KeyFingerprint::from_key(site.http()?.1.configured.as_ref()))))
+            .filter_map(|target| {
+                Some((target.of.clone(), KeyFingerprint::from_key(target.http()?.1.configured.as_ref())))
+            })
             .collect();
         let mut newer = Vec::new();
         for Setting { name, version, body } in given {
             let unreadable =
                 |_: serde_json::Error| "the key was set by a newer version, so this node must be upgraded".to_owned();
-            let of: TargetName = serde_json::from_str(&name).map_err(unreadable)?;
-            if store.entries().get(&of).is_some_and(|entry| entry.version >= version) {
+            let target_name: TargetName = serde_json::from_str(&name).map_err(unreadable)?;
+            if store.entries().get(&target_name).is_some_and(|entry| entry.version >= version) {
                 continue;
             }
             let change: Change = serde_json::from_slice(&body).map_err(unreadable)?;
-            tracing::info!(pool = %of.pool, provider = %of.target, by = %change.by, node = version.node, "received a \
+            tracing::info!(pool = %target_name.pool, provider = %target_name.target, by = %change.by, node = version.node, "received a \
                 new provider API key for this target from another node");
-            let replaced = configured.get(&of).cloned().flatten();
-            newer.push((of, Entry { version, change, replaced, is_overruled: false }));
+            let replaced = configured.get(&target_name).cloned().flatten();
+            newer.push((target_name, Entry { version, change, replaced, is_overruled: false }));
         }
         store.put(newer).map_err(|error| format!("the node failed to write the key to disk: {error}"))?;
         self.apply(store);
@@ -248,29 +252,29 @@ impl KeySetter {
 
 /// Returns all targets of the given pools.
 pub(crate) fn pool_targets(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
-    let of_pool = |pool: &Arc<Pool>| {
-        let site = |target: &Arc<Target>| HttpTarget {
+    let targets_of_pool = |pool: &Arc<Pool>| {
+        let to_http_target = |target: &Arc<Target>| HttpTarget {
             of: TargetName { pool: pool.label.to_string(), target: target.name.to_string() },
             target: target.clone(),
         };
-        pool.targets.iter().map(site).collect::<Vec<_>>()
+        pool.targets.iter().map(to_http_target).collect::<Vec<_>>()
     };
-    pools.iter().flat_map(of_pool).collect()
+    pools.iter().flat_map(targets_of_pool).collect()
 }
 
 /// Returns the name of a target in peer messages.
-pub(crate) fn name(of: &TargetName) -> String {
-    serde_json::to_string(of).expect("two texts are JSON")
+pub(crate) fn name(target: &TargetName) -> String {
+    serde_json::to_string(target).expect("two texts are JSON")
 }
 
-pub(crate) fn setting(of: &TargetName, entry: &Entry) -> Setting {
+pub(crate) fn setting(target: &TargetName, entry: &Entry) -> Setting {
     let body = serde_json::to_vec(&entry.change).expect("texts and numbers are JSON");
-    Setting { name: name(of), version: entry.version, body }
+    Setting { name: name(target), version: entry.version, body }
 }
 
 pub(crate) fn inventory(store: &Store) -> Vec<KnownSetting> {
-    let known = |(of, entry): (&TargetName, &Entry)| KnownSetting {
-        name: name(of),
+    let known = |(target, entry): (&TargetName, &Entry)| KnownSetting {
+        name: name(target),
         version: entry.version,
         is_overruled: entry.is_overruled,
     };

@@ -154,8 +154,8 @@ fn read(path: &Path) -> Result<BTreeMap<TargetName, Entry>, String> {
 }
 
 fn write(path: &Path, entries: &BTreeMap<TargetName, Entry>) -> io::Result<()> {
-    let row = |(of, entry): (&TargetName, &Entry)| Row {
-        of: of.clone(),
+    let row = |(name, entry): (&TargetName, &Entry)| Row {
+        of: name.clone(),
         number: entry.version.number,
         node: entry.version.node,
         change: entry.change.clone(),
@@ -178,14 +178,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys.json");
         let mut store = Store::open(path.clone());
-        let of = TargetName { pool: "m".into(), target: "a".into() };
+        let name = TargetName { pool: "m".into(), target: "a".into() };
         let before = Some(PreviousKey { key: "sk-hunter1".into(), until_us: 9 });
         let change = Change { key: Some("sk-hunter2".into()), before, set_us: 7, by: "root".into() };
         let version = Version { number: 3, node: 2 };
         let entry = Entry { version, change, replaced: KeyFingerprint::from_key(None), is_overruled: false };
-        store.put([(of.clone(), entry.clone())]).unwrap();
+        store.put([(name.clone(), entry.clone())]).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(Store::open(path.clone()).entries(), &BTreeMap::from([(of, entry)]));
+        assert_eq!(Store::open(path.clone()).entries(), &BTreeMap::from([(name, entry)]));
         assert!(!format!("{store:?}").contains("hunter"), "{store:?}");
 
         let text = std::fs::read_to_string(&path).unwrap();

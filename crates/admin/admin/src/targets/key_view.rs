@@ -29,11 +29,11 @@ impl fmt::Debug for TargetKeyChange {
 }
 
 /// Builds the view of a stored change, with its status on each node.
-pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKey {
-    let name = name(&of);
+pub(crate) fn view(target: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKey {
+    let name = name(&target);
     let node = |(id, known): &(u64, Result<Vec<KnownSetting>, String>)| {
-        let why = match known {
-            Err(why) => Some(why.clone()),
+        let reason = match known {
+            Err(reason) => Some(reason.clone()),
             Ok(known) => match known.iter().find(|known| known.name == name) {
                 Some(known) if known.version < entry.version => Some("the node has an older key".to_owned()),
                 Some(known) if known.version > entry.version => Some("the node has a newer key".to_owned()),
@@ -44,14 +44,14 @@ pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<Know
                 None => Some("the node has not received the key yet".to_owned()),
             },
         };
-        TargetKeyNode { id: *id, has_it: why.is_none(), why }
+        TargetKeyNode { id: *id, has_it: reason.is_none(), why: reason }
     };
     let mut nodes: Vec<TargetKeyNode> = nodes.iter().map(node).collect();
     nodes.sort_by_key(|node| node.id);
     let source = if entry.change.key.is_some() { "command" } else { "configuration" };
     TargetKey {
-        pool: of.pool,
-        target: of.target,
+        pool: target.pool,
+        target: target.target,
         source: source.to_owned(),
         set_at: rfc3339(entry.change.set_us),
         by: entry.change.by.clone(),

@@ -24,19 +24,19 @@ pub(super) fn status_reason(batch: &Value) -> Option<String> {
 
 /// Returns a batch's total, completed and failed request counts.
 pub(super) fn counts(batch: &Value) -> [u64; 3] {
-    ["total", "completed", "failed"].map(|of| batch["request_counts"][of].as_u64().unwrap_or(0))
+    ["total", "completed", "failed"].map(|field| batch["request_counts"][field].as_u64().unwrap_or(0))
 }
 
 pub(super) fn lines(batch: &Value) -> String {
-    let [total, answered, failed] = counts(batch);
+    let [total, completed, failed] = counts(batch);
     let failed = if failed == 0 { String::new() } else { format!(", {} failed", count(failed)) };
-    format!("{} of {}{failed}", count(answered), count(total))
+    format!("{} of {}{failed}", count(completed), count(total))
 }
 
 pub(super) fn cost(batch: &Value) -> String {
-    let own = &batch["tokligence"];
-    let so_far = signed_money(own["cost_nano_usd"].as_i64().unwrap_or(0));
-    match own["estimate_nano_usd"].as_i64().filter(|all| *all > 0 && batch["status"] != "completed") {
+    let extension = &batch["tokligence"];
+    let so_far = signed_money(extension["cost_nano_usd"].as_i64().unwrap_or(0));
+    match extension["estimate_nano_usd"].as_i64().filter(|all| *all > 0 && batch["status"] != "completed") {
         Some(all) => format!("{so_far} of about {}", signed_money(all)),
         None => so_far,
     }
@@ -75,8 +75,8 @@ pub(super) fn service(batch: &Value) -> Option<String> {
     Some(match service["ended"].as_str() {
         None if has_ended(batch) => format!("{service_name} completed {completed} at its discounted price."),
         None => format!("{service_name} is processing this batch at its discounted price. This can take hours."),
-        Some(why) => {
-            format!("{service_name} completed {completed}, then stopped: {}.", sanitize(why).trim_end_matches('.'))
+        Some(reason) => {
+            format!("{service_name} completed {completed}, then stopped: {}.", sanitize(reason).trim_end_matches('.'))
         }
     })
 }

@@ -33,14 +33,14 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
             Err(Failure::Refused(_)) => continue,
             body => body?,
         };
-        let broken = || {
+        let interrupted = || {
             Failure::Unreachable(
                 "The download of the results was interrupted. Run the same command again to retry.".to_owned(),
             )
         };
         let mut line = Vec::new();
         while let Some(chunk) =
-            tokio::time::timeout(IDLE_TIMEOUT, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(broken)?
+            tokio::time::timeout(IDLE_TIMEOUT, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(interrupted)?
         {
             for part in chunk.split_inclusive(|byte| *byte == b'\n') {
                 line.extend_from_slice(part);
@@ -61,8 +61,8 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
     let row = line["custom_id"].as_str()?.parse().ok()?;
     let body = &line["response"]["body"];
     if line["response"]["status_code"] != 200 {
-        let said = [&line["error"]["message"], &body["error"]["message"]].into_iter().find_map(Value::as_str);
-        return Some((row, RowResult { answer: None, error: said.map_or_else(|| body.to_string(), str::to_owned) }));
+        let message = [&line["error"]["message"], &body["error"]["message"]].into_iter().find_map(Value::as_str);
+        return Some((row, RowResult { answer: None, error: message.map_or_else(|| body.to_string(), str::to_owned) }));
     }
     let choice = &body["choices"][0];
     let error = match choice["finish_reason"].as_str() {
@@ -70,8 +70,8 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
         Some("content_filter") => "the provider's filter stopped the answer",
         _ => choice["message"]["refusal"].as_str().unwrap_or_default(),
     };
-    let answer = choice["message"]["content"].as_str().unwrap_or_default();
-    Some((row, RowResult { answer: Some(answer.to_owned()), error: error.to_owned() }))
+    let content = choice["message"]["content"].as_str().unwrap_or_default();
+    Some((row, RowResult { answer: Some(content.to_owned()), error: error.to_owned() }))
 }
 
 /// Returns the table as CSV with two result columns, and a byte order mark so that Excel detects UTF-8.
@@ -83,10 +83,10 @@ pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::E
     };
     table.write_record(sheet.head.iter().map(|name| escape_formula(name)).chain([free("answer"), free("error")]))?;
     let without = RowResult { answer: None, error: "this row has no prompt".to_owned() };
-    for (place, (_, cells)) in sheet.rows.iter().enumerate() {
-        let RowResult { answer, error } = results.get(&place).unwrap_or(&without);
-        let own = (0..sheet.head.len()).map(|column| cells.get(column).map_or("", String::as_str));
-        table.write_record(own.chain([answer.as_deref().unwrap_or_default(), error]).map(escape_formula))?;
+    for (index, (_, cells)) in sheet.rows.iter().enumerate() {
+        let RowResult { answer, error } = results.get(&index).unwrap_or(&without);
+        let input_cells = (0..sheet.head.len()).map(|column| cells.get(column).map_or("", String::as_str));
+        table.write_record(input_cells.chain([answer.as_deref().unwrap_or_default(), error]).map(escape_formula))?;
     }
     table.into_inner().map_err(|error| error.into_error().into())
 }

@@ -108,8 +108,9 @@ impl RunArgs {
 
     /// Checks that the results can be written, before any cost is incurred.
     fn check_output_path(&self) -> Result<(), Failure> {
-        let wrong =
-            |why: &str| Err(Failure::Usage(format!("Cannot write the results to {}: {why}.", self.out.display())));
+        let wrong = |reason: &str| {
+            Err(Failure::Usage(format!("Cannot write the results to {}: {reason}.", self.out.display())))
+        };
         let folder = self.out.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref());
         let ending = self.out.extension().map(std::ffi::OsStr::to_ascii_lowercase).unwrap_or_default();
         match tempfile::tempfile_in(folder) {
@@ -117,7 +118,11 @@ impl RunArgs {
             _ if ["xlsx", "xls", "ods"].iter().any(|known| ending == *known) => {
                 wrong("results are written as CSV. Use a file name that ends in .csv")
             }
-            _ if self.out.canonicalize().is_ok_and(|out| self.prompts.canonicalize().is_ok_and(|own| own == out)) => {
+            _ if self
+                .out
+                .canonicalize()
+                .is_ok_and(|out| self.prompts.canonicalize().is_ok_and(|input| input == out)) =>
+            {
                 wrong("it is the input file. Choose a different `--out` path")
             }
             Err(error) if !self.out.exists() => {
@@ -131,8 +136,8 @@ impl RunArgs {
     fn read(&self) -> Result<(Sheet, Vec<(usize, String)>), Failure> {
         let name = sheet::normalize_column(&self.column);
         let sheet = sheet::read_free_text(&self.prompts, &name).map_err(|failure| match failure {
-            Failure::Usage(why) if why.contains("has no column named") => {
-                Failure::Usage(format!("{why} To read prompts from a different column, use `--column`."))
+            Failure::Usage(reason) if reason.contains("has no column named") => {
+                Failure::Usage(format!("{reason} To read prompts from a different column, use `--column`."))
             }
             other => other,
         })?;
@@ -143,15 +148,16 @@ impl RunArgs {
             let messages: Vec<_> =
                 system.chain([json!({ "role": "user", "content": prompt.replace("\r\n", "\n") })]).collect();
             let mut body = json!({ "model": self.model, "messages": messages });
-            if let Some(most) = self.max_tokens {
-                body["max_tokens"] = most.into();
+            if let Some(max_tokens) = self.max_tokens {
+                body["max_tokens"] = max_tokens.into();
             }
             (row, format!("{}\n", json!({ "custom_id": row.to_string(), "body": body })))
         };
         // A table that was copied from a chat ends with the fence of its code block.
         let lines: Vec<_> = prompts.filter(|(_, prompt)| !prompt.trim_matches('`').is_empty()).map(line).collect();
-        let wrong =
-            |why: String| Err(Failure::Usage(format!("Cannot run the prompts in {}: {why}.", self.prompts.display())));
+        let wrong = |reason: String| {
+            Err(Failure::Usage(format!("Cannot run the prompts in {}: {reason}.", self.prompts.display())))
+        };
         match lines.len() {
             0 => wrong(format!("column \"{name}\" is empty")),
             prompts if prompts > ROWS_MAX => wrong(format!(
@@ -182,7 +188,7 @@ impl RunArgs {
         let batch = batch?;
         display::status_reason(&batch)
             .filter(|_| display::has_ended(&batch))
-            .map_or(Ok(batch), |why| Err(Failure::Refused(why)))
+            .map_or(Ok(batch), |reason| Err(Failure::Refused(reason)))
     }
 
     fn finish(
@@ -201,21 +207,21 @@ impl RunArgs {
         };
         let table = results::to_csv(sheet, results).map_err(|error| unwritten(&error))?;
         std::fs::write(&self.out, table).map_err(|error| unwritten(&error))?;
-        let answered = results.values().filter(|result| result.answer.is_some()).count();
+        let completed = results.values().filter(|result| result.answer.is_some()).count();
         let cost: i64 = batches.iter().filter_map(|batch| batch["tokligence"]["cost_nano_usd"].as_i64()).sum();
         let last = batches.last().unwrap_or(&Value::Null);
-        let done = json!({ "batch": last["id"], "status": last["status"], "prompts": prompts, "answered": answered,
+        let done = json!({ "batch": last["id"], "status": last["status"], "prompts": prompts, "answered": completed,
             "cost_nano_usd": cost, "out": self.out.to_string_lossy() });
-        let sentence = format!(
+        let summary = format!(
             "Wrote responses for {} of {} to {}. Total cost: {}.",
-            count(answered as u64),
+            count(completed as u64),
             plural(prompts as u64, "prompt"),
             self.out.display(),
             signed_money(cost)
         );
-        context.output.show(&done, |_| sentence)?;
-        let why = match last["status"].as_str() {
-            _ if answered == prompts => return Ok(()),
+        context.output.show(&done, |_| summary)?;
+        let reason = match last["status"].as_str() {
+            _ if completed == prompts => return Ok(()),
             Some("completed") => {
                 return Err(Failure::Refused(
                     "Some prompts failed. See the `error` column in the output file for details.".to_owned(),
@@ -226,7 +232,7 @@ impl RunArgs {
         };
         Err(Failure::Refused(format!(
             "{}. Run the same command again to retry only the remaining prompts.",
-            why.trim_end_matches('.')
+            reason.trim_end_matches('.')
         )))
     }
 }
@@ -258,17 +264,17 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
             .unwrap_or_else(|_| ProgressStyle::default_bar()),
     );
     let mut notes = [None, None];
-    let mut told = Instant::now();
-    let mut heard = Instant::now();
+    let mut last_message_at = Instant::now();
+    let mut last_response_at = Instant::now();
     while !display::has_ended(&batch) {
-        let [_, answered, failed] = display::counts(&batch);
+        let [_, completed, failed] = display::counts(&batch);
         let end = if batch["status"] == "in_progress" {
             format!("ETA: {}", display::format_end(&batch))
         } else {
             display::state(&batch)
         };
         let text = format!("{}  {}  {}", display::lines(&batch), display::cost(&batch), end);
-        let paused = batch["tokligence"]["paused"].as_str().map(|why| format!("Paused: {}", sanitize(why)));
+        let paused = batch["tokligence"]["paused"].as_str().map(|reason| format!("Paused: {}", sanitize(reason)));
         for (known, note) in notes.iter_mut().zip([paused, display::service(&batch)]) {
             // The same rejection recurs with different numbers, so print only the first message.
             if let Some(note) = note.as_ref().filter(|_| known.is_none()) {
@@ -276,17 +282,17 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
             }
             *known = note;
         }
-        if bar.is_hidden() && told.elapsed() >= PROGRESS_INTERVAL {
+        if bar.is_hidden() && last_message_at.elapsed() >= PROGRESS_INTERVAL {
             print_progress(context, &text);
-            told = Instant::now();
+            last_message_at = Instant::now();
         }
-        bar.set_position(answered + failed);
+        bar.set_position(completed + failed);
         bar.set_message(text);
         tokio::time::sleep(POLL_INTERVAL).await;
         match context.client.json(Call::get(&["v1", "batches", &id])).await {
-            Ok(now) => (batch, heard) = (now, Instant::now()),
+            Ok(now) => (batch, last_response_at) = (now, Instant::now()),
             Err(Failure::Unreachable(_) | Failure::NoQuorum(_) | Failure::Unhealthy(_))
-                if heard.elapsed() < OUTAGE_MAX => {}
+                if last_response_at.elapsed() < OUTAGE_MAX => {}
             Err(failure) => return Err(failure),
         }
     }

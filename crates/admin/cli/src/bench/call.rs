@@ -201,20 +201,20 @@ impl Caller {
             sample.request_id = header("x-tokligence-request-id").unwrap_or_default().to_owned();
         }
         let is_ok = response.status().is_success();
-        let [of_prompt, of_answer]: [&[u8]; 2] = match self.dialect {
+        let [input_field, output_field]: [&[u8]; 2] = match self.dialect {
             Dialect::Openai => [b"\"prompt_tokens\":", b"\"completion_tokens\":"],
             Dialect::Anthropic => [b"\"input_tokens\":", b"\"output_tokens\":"],
         };
         // Anthropic reports the input tokens at the start of the stream.
         let mut tail = Vec::new();
-        let mut told_first = None;
+        let mut early_input_tokens = None;
         loop {
             match response.chunk().await {
                 Ok(Some(bytes)) => {
                     sample.first_byte.get_or_insert_with(|| origin.elapsed());
                     tail.extend_from_slice(&bytes);
                     if stream && is_ok && tail.len() > 2 * TAIL_BYTES {
-                        told_first.get_or_insert_with(|| number_after(&tail[..TAIL_BYTES], of_prompt));
+                        early_input_tokens.get_or_insert_with(|| number_after(&tail[..TAIL_BYTES], input_field));
                         tail.drain(..tail.len() - TAIL_BYTES);
                     }
                 }
@@ -234,8 +234,8 @@ impl Caller {
         } else {
             Outcome::Ok
         };
-        sample.prompt_tokens = number_after(&tail, of_prompt).or(told_first.flatten()).unwrap_or(0);
-        sample.completion_tokens = number_after(&tail, of_answer).unwrap_or(0);
+        sample.prompt_tokens = number_after(&tail, input_field).or(early_input_tokens.flatten()).unwrap_or(0);
+        sample.completion_tokens = number_after(&tail, output_field).unwrap_or(0);
     }
 }
 

@@ -78,12 +78,12 @@ impl LoadTest {
                 std::future::pending::<()>().await;
             }
         });
-        let painter = tokio::spawn(draw_progress(Arc::clone(&shared), bar.clone()));
+        let progress_task = tokio::spawn(draw_progress(Arc::clone(&shared), bar.clone()));
         let samples = match shared.plan.pace {
             Pace::Closed { concurrency } => run_closed_loop(&shared, concurrency).await,
             Pace::Open { .. } => run_open_loop(&shared).await,
         };
-        painter.abort();
+        progress_task.abort();
         watcher.abort();
         let last = samples.iter().map(|sample| sample.ended).max().unwrap_or_default();
         Run {

@@ -1,6 +1,6 @@
 //! `gateway bench`: generates load for any OpenAI-compatible endpoint, and replays traces of real traffic.
 //!
-//! Main path: [`BenchArgs`] -> [`plan`] (requests and schedule) -> [`drive`] (closed or open loop) -> [`call`] (one
+//! Main path: [`BenchArgs`] -> [`plan`] (requests and schedule) -> [`driver`] (closed or open loop) -> [`call`] (one
 //! request) -> [`report`] (results). Timing uses tokio's clock. This module does not access the ledger.
 
 mod args;
@@ -55,8 +55,8 @@ async fn measure(args: BenchArgs, endpoint: String, api_key: String, json: bool)
         warm_up(&args, &plan, &caller).await?;
     }
     let bar = progress(&args, &plan);
-    let drive = LoadTest::new(Arc::clone(&plan), caller);
-    let run = drive.run(&bar).await;
+    let load_test = LoadTest::new(Arc::clone(&plan), caller);
+    let run = load_test.run(&bar).await;
     bar.finish_and_clear();
     if let Some(path) = &args.csv {
         write_csv(path, &run.samples)?;

@@ -155,19 +155,19 @@ impl Plan {
         if self.requests.is_some_and(|requests| index >= requests) {
             return None;
         }
-        let place = usize::try_from(index).ok()?;
-        let priority = self.priorities.get(place % self.priorities.len().max(1)).copied();
-        let (due, body, wished_output) = match &self.prompts {
+        let position = usize::try_from(index).ok()?;
+        let priority = self.priorities.get(position % self.priorities.len().max(1)).copied();
+        let (due, body, trace_output_tokens) = match &self.prompts {
             Prompts::Same { body } => (self.start_offset(index), body.clone(), None),
             Prompts::Trace { arrivals, time_scale, token_text } => {
-                let arrival = arrivals.get(place)?;
+                let arrival = arrivals.get(position)?;
                 let output = arrival.output_tokens.max(1);
                 let prompt = token_text.repeat(usize::try_from(arrival.prompt_tokens).unwrap_or(0));
                 let body = self.body(&prompt, self.max_tokens.unwrap_or(output), Some(output));
                 (arrival.at.div_f64(*time_scale), body, Some(output))
             }
         };
-        Some(Job { index, due, priority, body, stream: self.stream, wished_output })
+        Some(Job { index, due, priority, body, stream: self.stream, wished_output: trace_output_tokens })
     }
 
     fn start_offset(&self, index: u64) -> Duration {
@@ -177,7 +177,7 @@ impl Plan {
         }
     }
 
-    fn body(&self, prompt: &str, max_tokens: u64, wished_output: Option<u64>) -> Bytes {
+    fn body(&self, prompt: &str, max_tokens: u64, trace_output_tokens: Option<u64>) -> Bytes {
         let mut body = json!({
             "model": self.model,
             "messages": [{"role": "user", "content": prompt}],
@@ -189,7 +189,7 @@ impl Plan {
         if self.stream && self.dialect == Dialect::Openai {
             body["stream_options"] = json!({"include_usage": true});
         }
-        if let Some(tokens) = wished_output.filter(|&tokens| tokens != max_tokens) {
+        if let Some(tokens) = trace_output_tokens.filter(|&tokens| tokens != max_tokens) {
             // A gateway may drop unknown headers, but it has to forward a standard OpenAI field to the upstream.
             body["metadata"] = json!({"bench_output_tokens": tokens.to_string()});
         }

@@ -210,8 +210,11 @@ mod tests {
 
     #[test]
     fn a_distribution_reports_its_quantiles() {
-        let spread = compute_quantiles((1..=100).map(Duration::from_millis));
-        assert_eq!((spread.count, spread.max_ms.round() as u64, spread.p50_ms.round() as u64), (100, 100, 50));
+        let distribution = compute_quantiles((1..=100).map(Duration::from_millis));
+        assert_eq!(
+            (distribution.count, distribution.max_ms.round() as u64, distribution.p50_ms.round() as u64),
+            (100, 100, 50)
+        );
         assert_eq!(super::compute_quantiles(std::iter::empty()), Quantiles::default());
     }
 }

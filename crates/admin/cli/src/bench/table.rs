@@ -27,14 +27,14 @@ fn counts(summary: &Summary) -> Table {
     };
     row("finished", summary.requests, &format!("in {:.3} s, {mode}{stopped}", summary.seconds));
     row("ok", summary.ok, &format!("{:.1}/s", summary.ok_per_sec));
-    for refused in &summary.refused {
-        row(&format!("HTTP {}", refused.status), refused.count, &refused.code);
+    for rejected in &summary.refused {
+        row(&format!("HTTP {}", rejected.status), rejected.count, &rejected.code);
     }
     if summary.refused_too_large > 0 {
         row("  too large", summary.refused_too_large, "exceeded a size or token limit, so a retry cannot succeed");
     }
-    for broken in &summary.errors {
-        row("incomplete", broken.count, &broken.reason);
+    for failure in &summary.errors {
+        row("incomplete", failure.count, &failure.reason);
     }
     if summary.aborted > 0 {
         row("canceled", summary.aborted, "");
@@ -53,11 +53,11 @@ fn times(summary: &Summary) -> Table {
         ("queue wait", &summary.queue_wait),
         ("generator lag", &summary.generator_lag),
     ];
-    for (name, spread) in rows {
-        if spread.count > 0 {
+    for (name, distribution) in rows {
+        if distribution.count > 0 {
             let mut cells = vec![name.to_owned()];
-            cells.extend(quantiles(spread));
-            cells.push(ms(spread.mean_ms));
+            cells.extend(quantiles(distribution));
+            cells.push(ms(distribution.mean_ms));
             table.add_row(cells);
         }
     }
@@ -80,8 +80,8 @@ fn priorities(summary: &Summary) -> Table {
     table
 }
 
-fn quantiles(spread: &Quantiles) -> [String; 4] {
-    [ms(spread.p50_ms), ms(spread.p90_ms), ms(spread.p99_ms), ms(spread.max_ms)]
+fn quantiles(distribution: &Quantiles) -> [String; 4] {
+    [ms(distribution.p50_ms), ms(distribution.p90_ms), ms(distribution.p99_ms), ms(distribution.max_ms)]
 }
 
 /// Formats milliseconds to about the precision of the measurement, one part in a thousand.

@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(at, [0, 1_500_000, 1_500_000]);
         assert_eq!((arrivals[1].prompt_tokens, arrivals[1].output_tokens), (396, 109));
         assert_eq!(parse(csv::Reader::from_reader(text.as_bytes()), Some(1)).unwrap().len(), 1);
-        let broken = "TIMESTAMP,ContextTokens,GeneratedTokens\nyesterday,1,1\n";
-        assert!(parse(csv::Reader::from_reader(broken.as_bytes()), None).is_err());
+        let invalid = "TIMESTAMP,ContextTokens,GeneratedTokens\nyesterday,1,1\n";
+        assert!(parse(csv::Reader::from_reader(invalid.as_bytes()), None).is_err());
     }
 }

@@ -53,14 +53,14 @@ impl BackupSummary {
 
     fn text(&self) -> String {
         let [firewall, target_keys, models] = SETTING_FILES;
-        let has = |name: &str| self.holds.iter().any(|held| held == name);
+        let has = |name: &str| self.holds.iter().any(|included| included == name);
         let with = [
             (BACKUP_ROWS_FILE, "users, API keys and prices"),
             (firewall, "guardrails"),
             (target_keys, "provider API keys"),
             (models, "models created at runtime"),
         ];
-        let with: Vec<&str> = with.into_iter().filter(|(name, _)| has(name)).map(|(_, what)| what).collect();
+        let with: Vec<&str> = with.into_iter().filter(|(name, _)| has(name)).map(|(_, label)| label).collect();
         let secret = if self.is_sealed {
             "\n\nThe backup is encrypted. You need only its passphrase to restore it on a new machine."
         } else if has(target_keys) || has(models) {
@@ -98,11 +98,11 @@ pub(super) struct NewClusterSummary {
 }
 
 impl From<NewCluster> for NewClusterSummary {
-    fn from(renewed: NewCluster) -> Self {
-        let (term, index) = renewed.last;
-        let cluster_id = hex(&renewed.cluster_id);
-        let digest = format!("{:032x}", renewed.digest);
-        Self { cluster_id, node_id: renewed.node, term, index, digest }
+    fn from(new_cluster: NewCluster) -> Self {
+        let (term, index) = new_cluster.last;
+        let cluster_id = hex(&new_cluster.cluster_id);
+        let digest = format!("{:032x}", new_cluster.digest);
+        Self { cluster_id, node_id: new_cluster.node, term, index, digest }
     }
 }
 
@@ -133,10 +133,10 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 /// Reads a passphrase from a file, without the trailing line break.
 pub(super) fn passphrase(file: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(file) = file else { return Ok(None) };
-    let refused = |why: String| Failure::file("read the passphrase from", file, &why);
-    let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
+    let read_failure = |cause: String| Failure::file("read the passphrase from", file, &cause);
+    let text = std::fs::read_to_string(file).map_err(|error| read_failure(error.to_string()))?;
     let text = text.trim_end_matches(['\r', '\n']);
-    if text.is_empty() { Err(refused("the file is empty".to_owned())) } else { Ok(Some(text.to_owned())) }
+    if text.is_empty() { Err(read_failure("the file is empty".to_owned())) } else { Ok(Some(text.to_owned())) }
 }
 
 pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Option<&Path>) -> Result<(), Failure> {
@@ -151,7 +151,7 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
     let bytes = response.bytes().await.map_err(interrupted)?;
     // Decode the backup before accepting it, because a file that cannot be restored is useless.
     let backup = Backup::decode(&bytes)
-        .map_err(|why| Failure::Unhealthy(format!("The gateway returned an invalid backup: {why}.")))?;
+        .map_err(|cause| Failure::Unhealthy(format!("The gateway returned an invalid backup: {cause}.")))?;
     let summary =
         BackupSummary { is_sealed: passphrase.is_some(), ..BackupSummary::from_backup(file, &bytes, &backup)? };
     let bytes = match &passphrase {

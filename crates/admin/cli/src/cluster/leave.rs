@@ -38,10 +38,10 @@ fn is_drained(status: &ClusterStatus, id: u64) -> bool {
 
 pub(super) async fn fence(context: &Context, id: u64) -> Result<(), Failure> {
     let name = id.to_string();
-    let what = format!(
+    let warning = format!(
         "This immediately releases the capacity reserved by node {id}. Make sure that its process and its upstream \
          requests have stopped, and do not restart it until it can reach the other nodes"
     );
-    context.confirm(&what, &name)?;
+    context.confirm(&warning, &name)?;
     apply_change(context, members::FENCE.request().at(id)).await
 }

@@ -39,7 +39,7 @@ struct Member {
 
 /// Returns the location of a node's data, according to its configuration.
 pub(super) fn data_location(node: &FileArgs) -> Result<NodeLocation, Failure> {
-    let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
+    let loaded = node.load().map_err(|problems| Failure::Usage(problems.join("; ")))?;
     Ok(NodeLocation::from_config(&loaded.config.raft))
 }
 
@@ -60,16 +60,21 @@ async fn is_reachable(addr: &str) -> bool {
     matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await, Ok(Ok(_)))
 }
 
-pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, beside: bool) -> Result<(), Failure> {
-    let place = data_location(node)?;
-    let remains = recovery::examine(&place.data_dir).await.map_err(to_failure)?;
-    let others = remains.members.iter().filter(|(id, ..)| *id != remains.node);
+pub(super) async fn recover(
+    context: &Context,
+    node: &FileArgs,
+    apply: bool,
+    allow_running_nodes: bool,
+) -> Result<(), Failure> {
+    let location = data_location(node)?;
+    let disk = recovery::examine(&location.data_dir).await.map_err(to_failure)?;
+    let others = disk.members.iter().filter(|(id, ..)| *id != disk.node);
     let others: Vec<_> = others.map(|(id, addr, _)| (*id, addr.clone())).collect();
-    let plan = Plan::build(&place, remains).await;
+    let plan = Plan::build(&location, disk).await;
     if !apply {
         return context.output.show(&plan, Plan::text);
     }
-    if !beside {
+    if !allow_running_nodes {
         ensure_old_members_down(others).await?;
     }
     let name = format!("node {}", plan.node_id);
@@ -77,8 +82,8 @@ pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, bes
         &format!("This replaces cluster {} and discards any changes that only the lost nodes had", plan.cluster_id),
         &name,
     )?;
-    let renewed = recovery::recover(&place).await.map_err(to_failure)?;
-    context.output.show(&NewClusterSummary::from(renewed), NewClusterSummary::text)
+    let new_cluster = recovery::recover(&location).await.map_err(to_failure)?;
+    context.output.show(&NewClusterSummary::from(new_cluster), NewClusterSummary::text)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
@@ -87,20 +92,20 @@ fn to_failure(error: StartError) -> Failure {
 }
 
 impl Plan {
-    async fn build(place: &NodeLocation, remains: DiskContents) -> Self {
+    async fn build(location: &NodeLocation, disk: DiskContents) -> Self {
         let mut members = Vec::new();
-        for (id, addr, votes) in remains.members {
-            let answers = id != remains.node && is_reachable(&addr).await;
-            members.push(Member { id, addr, role: if votes { "voter" } else { "learner" }, answers });
+        for (id, addr, votes) in disk.members {
+            let responds = id != disk.node && is_reachable(&addr).await;
+            members.push(Member { id, addr, role: if votes { "voter" } else { "learner" }, answers: responds });
         }
         let voters = || members.iter().filter(|member| member.role == "voter");
         Self {
-            node_id: remains.node,
-            data_dir: place.data_dir.display().to_string(),
-            cluster_id: hex(&remains.cluster_id),
-            term: remains.last.0,
-            index: remains.last.1,
-            digest: format!("{:032x}", remains.digest),
+            node_id: disk.node,
+            data_dir: location.data_dir.display().to_string(),
+            cluster_id: hex(&disk.cluster_id),
+            term: disk.last.0,
+            index: disk.last.1,
+            digest: format!("{:032x}", disk.digest),
             voters: voters().count(),
             voters_answering: voters().filter(|member| member.answers).count(),
             members,
@@ -109,12 +114,12 @@ impl Plan {
 
     fn text(&self) -> String {
         let rows = self.members.iter().map(|member| {
-            let answers = match (member.id == self.node_id, member.answers) {
+            let reachability = match (member.id == self.node_id, member.answers) {
                 (true, _) => "this node",
                 (false, true) => "yes",
                 (false, false) => "no",
             };
-            [member.id.to_string(), member.addr.clone(), member.role.to_owned(), answers.to_owned()]
+            [member.id.to_string(), member.addr.clone(), member.role.to_owned(), reachability.to_owned()]
         });
         let members = table(&["NODE", "ADDRESS", "ROLE", "REACHABLE"], rows);
         let quorum = self.voters / 2 + 1;

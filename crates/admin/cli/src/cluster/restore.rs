@@ -62,7 +62,7 @@ impl Rows {
     fn text(&self) -> String {
         match &self.left {
             None => format!("Restored to the database: {}.", format_counts(&self.rows)),
-            Some(why) => ensure_period(&format!("Users, API keys and prices were not restored: {why}")),
+            Some(reason) => ensure_period(&format!("Users, API keys and prices were not restored: {reason}")),
         }
     }
 }
@@ -79,10 +79,10 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     if is_trial {
         return trial_restore::run(context, &backup).await;
     }
-    let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
+    let loaded = node.load().map_err(|problems| Failure::Usage(problems.join("; ")))?;
     encryption::install(&loaded.config.api.seal).map_err(|error| Failure::Usage(error.to_string()))?;
-    let place = NodeLocation::from_config(&loaded.config.raft);
-    let address = config_loader::database_address(&loaded.config.api, &place.data_dir)
+    let location = NodeLocation::from_config(&loaded.config.raft);
+    let address = config_loader::database_address(&loaded.config.api, &location.data_dir)
         .map_err(|error| Failure::Usage(error.to_string()))?;
     if only_database {
         let rows = restore_database(&backup, &address).await?;
@@ -91,12 +91,12 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     if !beside {
         ensure_old_members_down(backup.members()).await?;
     }
-    let cluster = NewClusterSummary::from(restore_node_data(&place, &backup, beside).await?);
-    let database = restore_database(&backup, &address).await.unwrap_or_else(|why| Rows {
+    let cluster = NewClusterSummary::from(restore_node_data(&location, &backup, beside).await?);
+    let database = restore_database(&backup, &address).await.unwrap_or_else(|failure| Rows {
         rows: BTreeMap::new(),
         left: Some(format!(
             "{} To restore them later, run `gateway cluster restore FILE --only-database`.",
-            ensure_period(&why.to_string())
+            ensure_period(&failure.to_string())
         )),
     });
     context.output.show(&RestoreResult { cluster, database }, |restored| {
@@ -105,27 +105,32 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
 }
 
 fn read(file: &Path, passphrase: Option<&str>) -> Result<Backup, Failure> {
-    let refused = |why: String| Failure::file("read the backup", file, &why);
-    let bytes = std::fs::read(file).map_err(|error| refused(error.to_string()))?;
-    let bytes = encryption::decrypt_with_passphrase(passphrase, bytes).map_err(|error| refused(error.to_string()))?;
-    Backup::decode(&bytes).map_err(|error| refused(error.to_string()))
+    let read_failure = |cause: String| Failure::file("read the backup", file, &cause);
+    let bytes = std::fs::read(file).map_err(|error| read_failure(error.to_string()))?;
+    let bytes =
+        encryption::decrypt_with_passphrase(passphrase, bytes).map_err(|error| read_failure(error.to_string()))?;
+    Backup::decode(&bytes).map_err(|error| read_failure(error.to_string()))
 }
 
 /// Restores the ledger and the nodes' setting files.
 pub(super) async fn restore_node_data(
-    place: &NodeLocation,
+    location: &NodeLocation,
     backup: &Backup,
-    beside: bool,
+    allow_running_nodes: bool,
 ) -> Result<NewCluster, Failure> {
-    let refused = |error: String| Failure::Refused(ensure_period(&format!("Could not restore the backup: {error}")));
-    let renewed = recovery::restore(place, backup, beside).await.map_err(|error| refused(error.to_string()))?;
+    let restore_failure =
+        |error: String| Failure::Refused(ensure_period(&format!("Could not restore the backup: {error}")));
+    let new_cluster = recovery::restore(location, backup, allow_running_nodes)
+        .await
+        .map_err(|error| restore_failure(error.to_string()))?;
     for name in SETTING_FILES {
         if let Some(content) = backup.files.get(name) {
-            let path = place.data_dir.join(name);
-            private_file::write(&path, content).map_err(|error| refused(format!("{}: {error}", path.display())))?;
+            let path = location.data_dir.join(name);
+            private_file::write(&path, content)
+                .map_err(|error| restore_failure(format!("{}: {error}", path.display())))?;
         }
     }
-    Ok(renewed)
+    Ok(new_cluster)
 }
 
 /// Restores users, keys and prices into a database that has none.
@@ -145,10 +150,12 @@ pub(super) async fn restore_database(backup: &Backup, address: &str) -> Result<R
     database.close().await;
     match filled {
         Ok(rows) => Ok(Rows { rows, left: None }),
-        Err(why @ RestoreError::HasRows(_)) => {
-            Ok(Rows { rows: BTreeMap::new(), left: Some(format!("{why}. The existing data was kept")) })
+        Err(restore_error @ RestoreError::HasRows(_)) => {
+            Ok(Rows { rows: BTreeMap::new(), left: Some(format!("{restore_error}. The existing data was kept")) })
         }
-        Err(why @ RestoreError::Database(_)) => Err(unhealthy(&why)),
-        Err(why) => Err(Failure::Refused(ensure_period(&format!("Could not restore to the database: {why}")))),
+        Err(restore_error @ RestoreError::Database(_)) => Err(unhealthy(&restore_error)),
+        Err(restore_error) => {
+            Err(Failure::Refused(ensure_period(&format!("Could not restore to the database: {restore_error}"))))
+        }
     }
 }

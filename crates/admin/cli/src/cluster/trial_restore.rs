@@ -62,28 +62,28 @@ impl Trial {
 }
 
 pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failure> {
-    let began = clock::boot();
+    let started = clock::boot();
     let dir = tempfile::tempdir().map_err(Failure::io)?;
     let node = backup.members().first().map_or(1, |(id, _)| *id);
-    let place = NodeLocation { data_dir: dir.path().join("data"), node, addr: "127.0.0.1:0".to_owned() };
-    let renewed = restore_node_data(&place, backup, true).await?;
+    let location = NodeLocation { data_dir: dir.path().join("data"), node, addr: "127.0.0.1:0".to_owned() };
+    let new_cluster = restore_node_data(&location, backup, true).await?;
     let database =
-        restore_database(backup, &format!("sqlite:{}", place.data_dir.join("identity.db").display())).await?;
+        restore_database(backup, &format!("sqlite:{}", location.data_dir.join("identity.db").display())).await?;
     let key = store::identity::Secret::generate().map_err(|error| Failure::Refused(error.to_string()))?;
-    let mut process = start(dir.path(), &place, key.expose()).map_err(Failure::io)?;
-    let client = wait_until_leader(dir.path(), &place, key.expose(), context.client.timeout(), &mut process).await?;
+    let mut process = start(dir.path(), &location, key.expose()).map_err(Failure::io)?;
+    let client = wait_until_leader(dir.path(), &location, key.expose(), context.client.timeout(), &mut process).await?;
     let models = client.call(pools::LIST.request()).await?.pools.len();
     let guardrails = client.call(rules::LIST.request()).await?;
     let keys = backup.files.get(SETTING_FILES[1]).and_then(|file| serde_json::from_slice(file).ok());
     let trial = Trial {
-        term: renewed.last.0,
-        index: renewed.last.1,
+        term: new_cluster.last.0,
+        index: new_cluster.last.1,
         models,
         database,
         firewall_rules: guardrails.rules.iter().filter(|rule| is_enabled(rule)).count(),
         firewall_in_force: guardrails.nodes.iter().all(|node| node.has_rules),
         target_keys: keys.map_or(0, |file: Value| file["keys"].as_array().map_or(0, Vec::len)),
-        ready_after_ms: (clock::boot() - began).as_millis(),
+        ready_after_ms: (clock::boot() - started).as_millis(),
     };
     // The node's data is discarded, so it needs no graceful shutdown.
     process.kill().await.map_err(Failure::io)?;
@@ -96,10 +96,10 @@ fn is_enabled(rule: &Guardrail) -> bool {
 }
 
 /// Starts the node with an ordinary `gatewayd serve`, without any models, providers or webhooks.
-fn start(dir: &Path, place: &NodeLocation, key: &str) -> std::io::Result<Child> {
+fn start(dir: &Path, location: &NodeLocation, key: &str) -> std::io::Result<Child> {
     let config = dir.join("gateway.toml");
-    let data = place.data_dir.display();
-    let id = place.node;
+    let data = location.data_dir.display();
+    let id = location.node;
     let text = format!(
         "[node]\nid = {id}\ndata_dir = \"{data}\"\n\n[http]\nlisten = \"127.0.0.1:0\"\n\n[identity]\nadmin_key = \"{key}\"\n\n\
          [telemetry]\nenabled = false\n"
@@ -117,23 +117,23 @@ fn log(dir: &Path) -> PathBuf {
 
 /// Returns the path of `gatewayd` next to this program, falling back to a `PATH` lookup.
 fn daemon() -> PathBuf {
-    let beside = std::env::current_exe().map(|path| path.with_file_name("gatewayd"));
-    beside.ok().filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from("gatewayd"))
+    let sibling = std::env::current_exe().map(|path| path.with_file_name("gatewayd"));
+    sibling.ok().filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from("gatewayd"))
 }
 
 /// Waits until the node is the leader, and returns a client for it.
 async fn wait_until_leader(
     dir: &Path,
-    place: &NodeLocation,
+    location: &NodeLocation,
     key: &str,
     timeout: Duration,
     process: &mut Child,
 ) -> Result<Client, Failure> {
-    let began = clock::boot();
-    let ended = |what: &str| {
+    let started = clock::boot();
+    let ended = |problem: &str| {
         let log = std::fs::read_to_string(log(dir)).unwrap_or_default();
         Failure::Unhealthy(format!(
-            "The temporary node for this backup {what}. Its last log line was: {}",
+            "The temporary node for this backup {problem}. Its last log line was: {}",
             log.lines().last().unwrap_or("(none)")
         ))
     };
@@ -141,7 +141,7 @@ async fn wait_until_leader(
         if process.try_wait().map_err(Failure::io)?.is_some() {
             return Err(ended("failed to start"));
         }
-        if let Ok(text) = std::fs::read(place.data_dir.join("ready.json"))
+        if let Ok(text) = std::fs::read(location.data_dir.join("ready.json"))
             && let Ok(ready) = serde_json::from_slice::<Value>(&text)
             && let Some(address) = ready["address"].as_str()
         {
@@ -151,7 +151,7 @@ async fn wait_until_leader(
                 return Ok(client);
             }
         }
-        if (clock::boot() - began) > STARTUP_TIMEOUT {
+        if (clock::boot() - started) > STARTUP_TIMEOUT {
             return Err(ended("did not become the leader in time"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -68,12 +68,14 @@ mod tests {
     #[test]
     fn the_output_shows_what_can_be_finalized() {
         let node = |level| ClusterNode { level, ..ClusterNode::default() };
-        let of = |levels: &[Option<u32>]| {
+        let render_levels = |levels: &[Option<u32>]| {
             let nodes = levels.iter().map(|&level| node(level)).collect();
             render(&ClusterStatus { level: 1, nodes, ..ClusterStatus::default() })
         };
-        assert!(of(&[Some(2), Some(3)]).ends_with("Run `gateway cluster upgrade finalize` to enable level 2."));
-        assert!(of(&[Some(2), Some(1)]).ends_with("There is nothing to finalize."));
-        assert!(of(&[Some(2), None]).ends_with("cannot be finalized until every node responds."));
+        assert!(
+            render_levels(&[Some(2), Some(3)]).ends_with("Run `gateway cluster upgrade finalize` to enable level 2.")
+        );
+        assert!(render_levels(&[Some(2), Some(1)]).ends_with("There is nothing to finalize."));
+        assert!(render_levels(&[Some(2), None]).ends_with("cannot be finalized until every node responds."));
     }
 }

@@ -23,8 +23,8 @@ pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
         status = fetch_verified_status(context).await?;
     }
     context.output.show(&status, |status| digests(&status.nodes))?;
-    if let Some(why) = difference(&status.nodes) {
-        return Err(Failure::Unhealthy(why));
+    if let Some(problem) = difference(&status.nodes) {
+        return Err(Failure::Unhealthy(problem));
     }
     health(&status)
 }
@@ -46,8 +46,8 @@ fn difference(nodes: &[ClusterNode]) -> Option<String> {
     const REPLACE_ADVICE: &str = "fence it, remove it from the cluster, and add a new node";
     let damaged: Vec<String> = nodes.iter().filter(|node| node.damaged).map(|node| node.id.to_string()).collect();
     if !damaged.is_empty() {
-        let who = damaged.join(", node ");
-        return Some(format!("The cluster state on node {who} is corrupt. Stop the node, {REPLACE_ADVICE}."));
+        let damaged_ids = damaged.join(", node ");
+        return Some(format!("The cluster state on node {damaged_ids} is corrupt. Stop the node, {REPLACE_ADVICE}."));
     }
     if !is_comparable(nodes) {
         return Some(
@@ -63,7 +63,7 @@ fn difference(nodes: &[ClusterNode]) -> Option<String> {
     if holders.len() < 2 {
         return None;
     }
-    let agreeing = holders.values().map(Vec::len).max().filter(|most| most * 2 > nodes.len());
+    let agreeing = holders.values().map(Vec::len).max().filter(|largest| largest * 2 > nodes.len());
     let Some(agreeing) = agreeing else {
         return Some(
             "The cluster state differs between nodes, and no majority agrees. Restore a known good backup.".to_owned(),

@@ -18,11 +18,11 @@ pub(in super::super) fn notes(nodes: &[ClusterNode]) -> String {
 
 fn node_warnings(node: &ClusterNode) -> Vec<String> {
     let warns = |kind: &str| node.warnings.iter().any(|warning| warning == kind);
-    let ends = node.certificate_ends.as_deref().unwrap_or_default();
-    let day = ends.split('T').next().unwrap_or_default();
+    let expires_at = node.certificate_ends.as_deref().unwrap_or_default();
+    let day = expires_at.split('T').next().unwrap_or_default();
     let mut notes = Vec::new();
-    if let Some(why) = &node.refused {
-        notes.push(format!("Node {}: {why}", node.id));
+    if let Some(reason) = &node.refused {
+        notes.push(format!("Node {}: {reason}", node.id));
     }
     if warns("certificate_expired") {
         notes.push(format!("Node {}: its certificate or CA certificate expired on {day}. Renew it.", node.id));

@@ -77,8 +77,8 @@ impl ConfigSection {
             before: before.cloned(),
             after: after.cloned(),
         };
-        let gone = now.iter().filter(|(name, _)| self.prunes_omitted() && !wanted.contains_key(*name));
-        let gone = gone.map(|(name, before)| change(name, Some(before), None));
+        let deleted = now.iter().filter(|(name, _)| self.prunes_omitted() && !wanted.contains_key(*name));
+        let deleted = deleted.map(|(name, before)| change(name, Some(before), None));
         let resolved = wanted.iter().map(|(name, after)| (name, access::resolve(self, after, now.get(name))));
         let set = resolved.filter(|(name, after)| {
             let without_words = |table: &JsonObject| {
@@ -88,7 +88,7 @@ impl ConfigSection {
             };
             now.get(*name).cloned().unwrap_or_default() != without_words(after)
         });
-        gone.chain(set.map(|(name, after)| change(name, now.get(name), Some(&after)))).collect()
+        deleted.chain(set.map(|(name, after)| change(name, now.get(name), Some(&after)))).collect()
     }
 }
 

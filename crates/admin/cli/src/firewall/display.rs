@@ -147,8 +147,8 @@ pub(super) fn render_update(name: &str, list: &GuardrailList) -> String {
 }
 
 pub(super) fn render_removal(name: &str, remaining: &GuardrailList) -> String {
-    let stays = name != ALL_RULES && !remaining.rules.is_empty();
-    let done = match stays {
+    let is_kept = name != ALL_RULES && !remaining.rules.is_empty();
+    let done = match is_kept {
         true => format!("Reset built-in rule \"{name}\" to its default (disabled)."),
         false if name == ALL_RULES => "Deleted all custom rules and disabled the built-in ones.".to_owned(),
         false => format!("Deleted rule \"{name}\"."),

@@ -23,9 +23,10 @@ pub(super) struct WordList {
 ///
 /// Returns an error if the file cannot be read or is invalid. The error describes the problem and its location.
 pub(super) fn read(file: &Path) -> Result<WordList, Failure> {
-    let wrong = |why: String| Failure::Usage(format!("Cannot read the word list {}: {why}.", file.display()));
-    let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    parse(&text(&bytes).map_err(wrong)?).map_err(wrong)
+    let read_failure =
+        |cause: String| Failure::Usage(format!("Cannot read the word list {}: {cause}.", file.display()));
+    let bytes = std::fs::read(file).map_err(|error| read_failure(error.to_string()))?;
+    parse(&text(&bytes).map_err(read_failure)?).map_err(read_failure)
 }
 
 fn text(bytes: &[u8]) -> Result<String, String> {

@@ -63,9 +63,9 @@ pub(super) fn to_nano_usd(usd: f64) -> u64 {
 }
 
 /// Imports the limit columns that all LiteLLM tables have in common. Limits that the row lacks keep their values.
-pub(super) fn read(row: &Value, limits: &mut LimitsUpdate, subject: &str, verdicts: &mut ImportReport) {
+pub(super) fn read(row: &Value, limits: &mut LimitsUpdate, subject: &str, report: &mut ImportReport) {
     let mut read_column = |column: &str, name: &str| {
-        row[column].as_u64().filter(|limit| *limit > 0).inspect(|_| verdicts.add_exact(subject, column, name))
+        row[column].as_u64().filter(|limit| *limit > 0).inspect(|_| report.add_exact(subject, column, name))
     };
     if let Some(rpm) = read_column("rpm_limit", "rpm") {
         limits.rpm = Some(rpm);
@@ -79,8 +79,8 @@ pub(super) fn read(row: &Value, limits: &mut LimitsUpdate, subject: &str, verdic
         let (period, note) = BudgetPeriod::parse(row["budget_duration"].as_str());
         period.set_budget(limits, usd);
         match note {
-            None => verdicts.add_exact(subject, "max_budget", period.budget_name()),
-            Some(note) => verdicts.add_approximate(subject, "budget_duration", note),
+            None => report.add_exact(subject, "max_budget", period.budget_name()),
+            Some(note) => report.add_approximate(subject, "budget_duration", note),
         }
     }
 }

@@ -47,13 +47,13 @@ impl Models {
         for (name, deployments) in deployments(source, report) {
             let mut targets = Vec::new();
             for (at, deployment) in deployments.iter().enumerate() {
-                let of = format!("model {name}");
-                models.price(&name, deployment, &of, report);
+                let subject = format!("model {name}");
+                models.price(&name, deployment, &subject, report);
                 for group in texts(deployment.info.get("access_groups").unwrap_or(&Value::Null)) {
                     let members = models.groups.entry(group).or_default();
                     members.extend((!members.contains(&name)).then(|| name.clone()));
                 }
-                if let Some(mut target) = target(source, deployment, (&of, &name), report) {
+                if let Some(mut target) = target(source, deployment, (&subject, &name), report) {
                     let id = deployment.info.get("id").and_then(Value::as_str);
                     let id = id.map_or_else(|| format!("{name}-{}", at + 1), str::to_owned);
                     target.insert("name".to_owned(), id.into());
@@ -101,7 +101,7 @@ impl Models {
         allowed
     }
 
-    fn price(&mut self, name: &str, deployment: &Deployment, of: &str, report: &mut ImportReport) {
+    fn price(&mut self, name: &str, deployment: &Deployment, subject: &str, report: &mut ImportReport) {
         // A price in the deployment's parameters takes precedence over one in its model info.
         let cost = |field: &str| {
             [&deployment.params, &deployment.info].into_iter().find_map(|table| table.get(field)?.as_f64())
@@ -119,9 +119,9 @@ impl Models {
         };
         let known = self.prices.entry(name.to_owned()).or_insert_with(|| price.clone());
         match *known == price {
-            true => report.add_exact(of, "input_cost_per_token", "Imported as the model's price"),
+            true => report.add_exact(subject, "input_cost_per_token", "Imported as the model's price"),
             false => report.add_approximate(
-                of,
+                subject,
                 "input_cost_per_token",
                 "Each model has a single price, so the price of the first deployment is used",
             ),
@@ -136,25 +136,29 @@ impl Models {
             let tables = lists.unwrap_or_default().into_iter().filter_map(|one| one.as_object().cloned());
             tables.flatten().map(|(name, others)| (name, texts(&others))).collect::<BTreeMap<_, _>>()
         };
-        let own = lists("fallbacks");
-        let long = lists("context_window_fallbacks");
-        let of_all = texts(
+        let per_model = lists("fallbacks");
+        let long_context = lists("context_window_fallbacks");
+        let defaults = texts(
             router.get("default_fallbacks").or_else(|| settings.get("default_fallbacks")).unwrap_or(&Value::Null),
         );
         let served: Vec<String> = self.tables.keys().cloned().collect();
         for (name, table) in &mut self.tables {
-            let of = format!("model {name}");
-            let others =
-                own.get(name).unwrap_or(&of_all).iter().filter(|other| served.contains(other) && *other != name);
+            let subject = format!("model {name}");
+            let others = per_model
+                .get(name)
+                .unwrap_or(&defaults)
+                .iter()
+                .filter(|other| served.contains(other) && *other != name);
             let others: Vec<&String> = others.collect();
             if !others.is_empty() {
-                report.add_exact(&of, "fallbacks", "fallback");
+                report.add_exact(&subject, "fallbacks", "fallback");
                 table.insert("fallback".to_owned(), json!(others));
             }
-            if let Some(other) = long.get(name).and_then(|others| others.first()).filter(|other| served.contains(other))
+            if let Some(other) =
+                long_context.get(name).and_then(|others| others.first()).filter(|other| served.contains(other))
             {
                 report.add_approximate(
-                    &of,
+                    &subject,
                     "context_window_fallbacks",
                     format!(
                         "Run `gateway model update {} --set max_context_length=N` to set the length above which \
@@ -183,11 +187,11 @@ impl Models {
     }
 
     /// Imports a model alias, such as one that belongs to a team or key. Returns whether the alias was added.
-    pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, report: &mut ImportReport) -> bool {
+    pub(super) fn alias(&mut self, subject: &str, alias: &str, model: &str, report: &mut ImportReport) -> bool {
         let is_taken = self.tables.contains_key(alias) || self.aliases.get(alias).is_some_and(|known| known != model);
         if is_taken || !self.tables.contains_key(model) {
             report.add_manual(
-                of,
+                subject,
                 "aliases",
                 format!(
                     "Cannot create alias \"{alias}\" for \"{model}\". The name is already in use, or the model \
@@ -197,10 +201,10 @@ impl Models {
             return false;
         }
         self.aliases.insert(alias.to_owned(), model.to_owned());
-        match of {
-            "the proxy" => report.add_exact(of, "model_group_alias", "aliases"),
+        match subject {
+            "the proxy" => report.add_exact(subject, "model_group_alias", "aliases"),
             _ => report.add_approximate(
-                of,
+                subject,
                 "aliases",
                 format!("Alias \"{alias}\" for \"{model}\" is global, so everyone with access to the model can use it"),
             ),
@@ -219,22 +223,22 @@ fn deployments(source: &Source, report: &mut ImportReport) -> BTreeMap<String, V
     }
     for row in source.rows("LiteLLM_ProxyModelTable") {
         let name = row["model_name"].as_str().unwrap_or_default();
-        let of = format!("model {name}");
+        let subject = format!("model {name}");
         if row["blocked"] == true {
-            report.add_skipped(&of, "blocked", "The model is blocked in LiteLLM");
+            report.add_skipped(&subject, "blocked", "The model is blocked in LiteLLM");
             continue;
         }
         let Some(params) = decrypt_table(source, &row["litellm_params"]) else {
-            let why = if source.has_salt() {
+            let reason = if source.has_salt() {
                 "The deployment was encrypted with a different key"
             } else {
                 "The deployment is encrypted"
             };
             report.add_manual(
-                &of,
+                &subject,
                 "litellm_params",
                 format!(
-                    "{why}. Set LITELLM_SALT_KEY (or LITELLM_MASTER_KEY if LiteLLM has no salt key) and import again"
+                    "{reason}. Set LITELLM_SALT_KEY (or LITELLM_MASTER_KEY if LiteLLM has no salt key) and import again"
                 ),
             );
             continue;
@@ -247,11 +251,11 @@ fn deployments(source: &Source, report: &mut ImportReport) -> BTreeMap<String, V
 
 /// Decrypts the strings of a table from the proxy's database. Returns `None` if any of them cannot be decrypted.
 fn decrypt_table(source: &Source, table: &Value) -> Option<Map<String, Value>> {
-    let opened = table.as_object().into_iter().flatten().map(|(key, value)| match value.as_str() {
+    let decrypted = table.as_object().into_iter().flatten().map(|(key, value)| match value.as_str() {
         Some(text) => Some((key.clone(), source.decrypt(text)?.into())),
         None => Some((key.clone(), value.clone())),
     });
-    opened.collect()
+    decrypted.collect()
 }
 
 /// Returns a deployment's parameters merged with its named credential, which takes precedence, and the router's defaults.
@@ -291,7 +295,7 @@ fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<Stri
 fn target(
     source: &Source,
     deployment: &Deployment,
-    (of, label): (&str, &str),
+    (subject, label): (&str, &str),
     report: &mut ImportReport,
 ) -> Option<Map<String, Value>> {
     let resolved = effective_params(source, deployment)
@@ -299,23 +303,23 @@ fn target(
     let (params, Destination { provider, model, url, note }) = match resolved {
         Ok(resolved) => resolved,
         Err(SkipReason { field, reason }) => {
-            report.add_manual(of, field, format!("Not imported. {reason}"));
+            report.add_manual(subject, field, format!("Not imported. {reason}"));
             return None;
         }
     };
     if let Some(note) = note {
-        report.add_approximate(of, "api_base", note);
+        report.add_approximate(subject, "api_base", note);
     }
     if provider.name == "azure" {
         let command = format!("gateway model test {}", store::format::shell_quote(label));
         report.add_approximate(
-            of,
+            subject,
             "api_version",
             format!("Azure's `v1` endpoint needs no API version. Run `{command}` to check it"),
         );
     }
     let dialect = provider.dialect();
-    report.add_exact(of, "model", format!("Uses the {dialect} API format"));
+    report.add_exact(subject, "model", format!("Uses the {dialect} API format"));
     let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
     // Without `upstream_model`, a wildcard model requests the name that matched the wildcard.
     if model != label {
@@ -326,14 +330,14 @@ fn target(
     match key {
         Ok(key) if key.is_empty() => {}
         Ok(key) => {
-            report.add_exact(of, "api_key", "Stored encrypted and never displayed");
+            report.add_exact(subject, "api_key", "Stored encrypted and never displayed");
             target.insert("api_key".to_owned(), key.into());
         }
         Err(variable) => {
             let name = deployment.info.get("id").and_then(Value::as_str).unwrap_or(label);
             let name = store::format::shell_quote(name);
             report.add_manual(
-                of,
+                subject,
                 "api_key",
                 format!(
                     "{variable} is not set. Run `gateway model target key set {name}` to enter the provider API key"
@@ -341,15 +345,20 @@ fn target(
             );
         }
     }
-    import_limits(&params, &mut target, of, report);
+    import_limits(&params, &mut target, subject, report);
     Some(target)
 }
 
 /// Imports a deployment's limits and timeouts.
-fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, report: &mut ImportReport) {
-    for (there, value) in params {
+fn import_limits(
+    params: &Map<String, Value>,
+    target: &mut Map<String, Value>,
+    subject: &str,
+    report: &mut ImportReport,
+) {
+    for (litellm_name, value) in params {
         let number = value.as_f64().unwrap_or(0.0);
-        let here = match there.as_str() {
+        let equivalent = match litellm_name.as_str() {
             "rpm" => ("max_rpm", number),
             "tpm" => ("max_tokens_per_min", number),
             "max_parallel_requests" => ("max_concurrent", number),
@@ -366,14 +375,18 @@ fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, o
             name if name.contains("_cost") => continue,
             name if LITELLM_ONLY_PARAMS.contains(&name) => {
                 if !matches!(value, Value::Bool(false)) && name != "litellm_credential_name" {
-                    report.add_skipped(of, name, "Not needed. The gateway uses its own retry and failover settings");
+                    report.add_skipped(
+                        subject,
+                        name,
+                        "Not needed. The gateway uses its own retry and failover settings",
+                    );
                 }
                 continue;
             }
             name => {
                 if !value.is_null() && *value != Value::Bool(false) {
                     report.add_skipped(
-                        of,
+                        subject,
                         name,
                         "No equivalent setting. Clients can send this parameter with each request",
                     );
@@ -381,16 +394,16 @@ fn import_limits(params: &Map<String, Value>, target: &mut Map<String, Value>, o
                 continue;
             }
         };
-        if here.1 >= 1.0 {
-            report.add_exact(of, there, here.0);
-            target.insert(here.0.to_owned(), (here.1.round() as u64).into());
+        if equivalent.1 >= 1.0 {
+            report.add_exact(subject, litellm_name, equivalent.0);
+            target.insert(equivalent.0.to_owned(), (equivalent.1.round() as u64).into());
         }
     }
 }
 
 /// Reports the proxy-wide settings.
 fn settings(source: &Source, report: &mut ImportReport) {
-    for (section, field, here) in [
+    for (section, field, note) in [
         (
             "litellm_settings",
             "max_budget",
@@ -415,10 +428,10 @@ fn settings(source: &Source, report: &mut ImportReport) {
         ("general_settings", "alerting", "Set `quotas.alert_url` to your webhook. See docs/observability/alerts.md"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            report.add_manual("the proxy", field, here);
+            report.add_manual("the proxy", field, note);
         }
     }
-    for (section, field, here) in [
+    for (section, field, note) in [
         ("general_settings", "master_key", "This gateway has its own admin key"),
         (
             "router_settings",
@@ -437,7 +450,7 @@ fn settings(source: &Source, report: &mut ImportReport) {
         ("litellm_settings", "cache", "Enable response caching for a team or API key with `gateway cache on`"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
-            report.add_skipped("the proxy", field, here);
+            report.add_skipped("the proxy", field, note);
         }
     }
 }

@@ -41,40 +41,40 @@ pub(super) struct FieldOutcome {
 pub(super) struct ImportReport(Vec<FieldOutcome>);
 
 impl ImportReport {
-    fn add(&mut self, fate: ImportStatus, of: &str, field: &str, here: impl Into<String>) {
-        self.0.push(FieldOutcome { fate, of: of.to_owned(), field: field.to_owned(), here: here.into() });
+    fn add(&mut self, status: ImportStatus, subject: &str, field: &str, note: impl Into<String>) {
+        self.0.push(FieldOutcome { fate: status, of: subject.to_owned(), field: field.to_owned(), here: note.into() });
     }
 
-    pub(super) fn add_exact(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(ImportStatus::Exact, of, field, here);
+    pub(super) fn add_exact(&mut self, subject: &str, field: &str, note: impl Into<String>) {
+        self.add(ImportStatus::Exact, subject, field, note);
     }
 
-    pub(super) fn add_approximate(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(ImportStatus::Near, of, field, here);
+    pub(super) fn add_approximate(&mut self, subject: &str, field: &str, note: impl Into<String>) {
+        self.add(ImportStatus::Near, subject, field, note);
     }
 
-    pub(super) fn add_manual(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(ImportStatus::ByHand, of, field, here);
+    pub(super) fn add_manual(&mut self, subject: &str, field: &str, note: impl Into<String>) {
+        self.add(ImportStatus::ByHand, subject, field, note);
     }
 
-    pub(super) fn add_skipped(&mut self, of: &str, field: &str, here: impl Into<String>) {
-        self.add(ImportStatus::LeftOut, of, field, here);
+    pub(super) fn add_skipped(&mut self, subject: &str, field: &str, note: impl Into<String>) {
+        self.add(ImportStatus::LeftOut, subject, field, note);
     }
 
     /// Formats a table of the fields that were not imported exactly, and counts those that were. Identical outcomes
     /// share one row.
     pub(super) fn render(&self) -> String {
-        let count = |fate| self.0.iter().filter(|one| one.fate == fate).count();
+        let count = |status| self.0.iter().filter(|one| one.fate == status).count();
         let mut others: Vec<&FieldOutcome> = self.0.iter().filter(|one| one.fate != ImportStatus::Exact).collect();
         others.sort();
         let mut rows: Vec<[String; 4]> = Vec::new();
         let mut known = std::collections::BTreeMap::new();
         for one in others {
-            let place = *known.entry((one.fate, &one.field, &one.here)).or_insert_with(|| {
+            let index = *known.entry((one.fate, &one.field, &one.here)).or_insert_with(|| {
                 rows.push([one.fate.label().to_owned(), String::new(), one.field.clone(), one.here.clone()]);
                 rows.len() - 1
             });
-            let names = &mut rows[place][1];
+            let names = &mut rows[index][1];
             match names.matches(", ").count() {
                 _ if names.is_empty() => names.push_str(&one.of),
                 0..3 => names.push_str(&format!(", {}", one.of)),
@@ -82,8 +82,9 @@ impl ImportReport {
                 _ => {}
             }
         }
-        let fates = [ImportStatus::Exact, ImportStatus::Near, ImportStatus::ByHand, ImportStatus::LeftOut];
-        let sums: Vec<String> = fates.into_iter().map(|fate| format!("{} {}", count(fate), fate.label())).collect();
+        let statuses = [ImportStatus::Exact, ImportStatus::Near, ImportStatus::ByHand, ImportStatus::LeftOut];
+        let sums: Vec<String> =
+            statuses.into_iter().map(|status| format!("{} {}", count(status), status.label())).collect();
         let sums = format!("Settings: {}", sums.join(", "));
         if rows.is_empty() {
             sums

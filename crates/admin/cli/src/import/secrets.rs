@@ -36,25 +36,25 @@ impl SaltKey {
     }
 
     /// Decrypts a value. Returns `None` if it was not encrypted with this key.
-    pub(super) fn decrypt(&self, sealed: &str) -> Option<String> {
-        let plain = match sealed.strip_prefix(GCM_PREFIX) {
-            Some(sealed) => self.decrypt_gcm(&BASE64.decode(sealed).ok()?)?,
-            None => self.decrypt_secretbox(&BASE64.decode(sealed).ok()?)?,
+    pub(super) fn decrypt(&self, encrypted: &str) -> Option<String> {
+        let plain = match encrypted.strip_prefix(GCM_PREFIX) {
+            Some(encrypted) => self.decrypt_gcm(&BASE64.decode(encrypted).ok()?)?,
+            None => self.decrypt_secretbox(&BASE64.decode(encrypted).ok()?)?,
         };
         String::from_utf8(plain).ok()
     }
 
-    fn decrypt_secretbox(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, sealed) = sealed.split_first_chunk::<BOX_NONCE_LEN>()?;
-        XSalsa20Poly1305::new(&self.0.into()).decrypt(&BoxNonce::from(*nonce), sealed).ok()
+    fn decrypt_secretbox(&self, encrypted: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, encrypted) = encrypted.split_first_chunk::<BOX_NONCE_LEN>()?;
+        XSalsa20Poly1305::new(&self.0.into()).decrypt(&BoxNonce::from(*nonce), encrypted).ok()
     }
 
-    fn decrypt_gcm(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, sealed) = sealed.split_at_checked(NONCE_LEN)?;
+    fn decrypt_gcm(&self, encrypted: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, encrypted) = encrypted.split_at_checked(NONCE_LEN)?;
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &self.0).ok()?);
-        let mut sealed = sealed.to_vec();
+        let mut encrypted = encrypted.to_vec();
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-        key.open_in_place(nonce, Aad::empty(), &mut sealed).ok().map(|plain| plain.to_vec())
+        key.open_in_place(nonce, Aad::empty(), &mut encrypted).ok().map(|plain| plain.to_vec())
     }
 }
 
@@ -66,13 +66,13 @@ mod tests {
     #[test]
     fn both_formats_decrypt_only_with_the_right_key() {
         let salt = SaltKey::from_secret("sk-fixture-salt-1");
-        for (sealed, plain) in [
+        for (encrypted, plain) in [
             ("wlpaiRj2OqyKkyi3ySOgM5_qaxpygRLkVKdIdQdrkydyXciygXpb3swlJu91TFLzapWuCOaJKnDh", "openai/gpt-5-nano"),
             ("yr4f14QBUGSm4JO4yMI-WKUB7Qe1KAfR8E69abrHBDemSbVqzszo-Ep0iTY2lBTn", "eu-north"),
             ("v2:gcm:NTLQTbgxic6PeSKPq6yK55HRHTgrwKUdk8q5Rmrt0byYRmC2nP-L1OMoCeBQ", "openai/gpt-5-mini"),
         ] {
-            assert_eq!(salt.decrypt(sealed).as_deref(), Some(plain));
-            assert_eq!(SaltKey::from_secret("sk-other").decrypt(sealed), None);
+            assert_eq!(salt.decrypt(encrypted).as_deref(), Some(plain));
+            assert_eq!(SaltKey::from_secret("sk-other").decrypt(encrypted), None);
         }
         assert_eq!((salt.decrypt("plain"), salt.decrypt("v2:gcm:"), salt.decrypt("")), (None, None, None));
     }

@@ -78,8 +78,8 @@ impl Source {
     /// Reads the database. `secret` is the salt key, and defaults to the master key.
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
         let read = store::db::read_tables(url, &TABLES).await;
-        self.tables = read.map_err(|why| {
-            Failure::Refused(format!("Cannot read LiteLLM's database: {}.", why.to_string().trim_end_matches('.')))
+        self.tables = read.map_err(|error| {
+            Failure::Refused(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
         })?;
         if self.rows("LiteLLM_VerificationToken").is_empty() && self.rows("LiteLLM_UserTable").is_empty() {
             return Err(Failure::Refused(
@@ -115,8 +115,8 @@ impl Source {
     }
 
     /// Decrypts a value from the database.
-    pub(super) fn decrypt(&self, sealed: &str) -> Option<String> {
-        self.salt.as_ref()?.decrypt(sealed)
+    pub(super) fn decrypt(&self, encrypted: &str) -> Option<String> {
+        self.salt.as_ref()?.decrypt(encrypted)
     }
 
     /// Returns whether a decryption key is available.
@@ -157,14 +157,14 @@ impl Source {
 }
 
 fn read_yaml(path: &Path, size: &mut ExpandedSize) -> Result<Map<String, Value>, Failure> {
-    let wrong = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    let text = crate::sheet::decode(&bytes).map_err(wrong)?;
-    size.add_file(&text).map_err(wrong)?;
-    let mut documents = YamlLoader::load_from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    match documents.pop().map(json).transpose().map_err(|why| wrong(why.to_owned()))? {
+    let read_failure = |cause: String| Failure::Refused(format!("Cannot read {}: {cause}.", path.display()));
+    let bytes = std::fs::read(path).map_err(|error| read_failure(error.to_string()))?;
+    let text = crate::sheet::decode(&bytes).map_err(read_failure)?;
+    size.add_file(&text).map_err(read_failure)?;
+    let mut documents = YamlLoader::load_from_str(&text).map_err(|error| read_failure(error.to_string()))?;
+    match documents.pop().map(json).transpose().map_err(|cause| read_failure(cause.to_owned()))? {
         Some(Value::Object(table)) => Ok(table),
-        _ => Err(wrong("the file is empty or is not a YAML mapping".to_owned())),
+        _ => Err(read_failure("the file is empty or is not a YAML mapping".to_owned())),
     }
 }
 

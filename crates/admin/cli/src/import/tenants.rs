@@ -29,17 +29,17 @@ pub(super) struct Tenants {
 }
 
 impl Tenants {
-    pub(super) fn read(source: &Source, models: &mut Models, verdicts: &mut ImportReport) -> Self {
-        let mut people = Self::default();
+    pub(super) fn read(source: &Source, models: &mut Models, report: &mut ImportReport) -> Self {
+        let mut tenants = Self::default();
         let budgets: BTreeMap<&str, &Value> = source
             .rows("LiteLLM_BudgetTable")
             .iter()
             .filter_map(|row| Some((row["budget_id"].as_str()?, row)))
             .collect();
-        let teams = people.read_teams(source, models, verdicts);
-        people.read_users(source, &budgets, verdicts);
-        people.read_keys(source, (&teams, &budgets), models, verdicts);
-        for (table, what, here) in [
+        let teams = tenants.read_teams(source, models, report);
+        tenants.read_users(source, &budgets, report);
+        tenants.read_keys(source, (&teams, &budgets), models, report);
+        for (table, label, note) in [
             (
                 "LiteLLM_EndUserTable",
                 "end users",
@@ -49,10 +49,10 @@ impl Tenants {
         ] {
             let with_budget = source.rows(table).iter().filter(|row| !row["budget_id"].is_null()).count();
             if with_budget > 0 {
-                verdicts.add_manual(&format!("{with_budget} {what}"), "budget_id", here);
+                report.add_manual(&format!("{with_budget} {label}"), "budget_id", note);
             }
         }
-        people
+        tenants
     }
 
     /// Imports the teams and their model aliases. Returns each team's allowed models, which the key import needs.
@@ -60,7 +60,7 @@ impl Tenants {
         &mut self,
         source: &'a Source,
         models: &mut Models,
-        verdicts: &mut ImportReport,
+        report: &mut ImportReport,
     ) -> BTreeMap<&'a str, Vec<String>> {
         let aliases: BTreeMap<i64, &Value> = source
             .rows("LiteLLM_ModelTable")
@@ -74,14 +74,15 @@ impl Tenants {
             let name = names.assign(row["team_alias"].as_str().unwrap_or(id), id);
             let subject = format!("team {name}");
             let mut allowed = models.expand_allowed(&texts(&row["models"]));
-            let own = row["model_id"].as_i64().and_then(|id| aliases.get(&id)).and_then(|aliases| aliases.as_object());
-            for (alias, model) in own.into_iter().flatten() {
-                if models.alias(&subject, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
+            let team_aliases =
+                row["model_id"].as_i64().and_then(|id| aliases.get(&id)).and_then(|aliases| aliases.as_object());
+            for (alias, model) in team_aliases.into_iter().flatten() {
+                if models.alias(&subject, alias, model.as_str().unwrap_or_default(), report) && !allowed.is_empty() {
                     allowed.push(alias.clone());
                 }
             }
             if !allowed.is_empty() {
-                verdicts.add_approximate(
+                report.add_approximate(
                     &subject,
                     "models",
                     "The team's allowed models are copied to each of its API keys",
@@ -89,10 +90,10 @@ impl Tenants {
             }
             teams.insert(id, allowed);
             let mut team = SyncTeam { id: Some(id.to_owned()), name: Some(name.clone()), ..SyncTeam::default() };
-            limits::read(row, &mut team.settings.limits, &subject, verdicts);
+            limits::read(row, &mut team.settings.limits, &subject, report);
             self.spend(row, &format!("team:{name}"), &team.settings.limits);
             if row["blocked"] == true {
-                verdicts.add_exact(
+                report.add_exact(
                     &subject,
                     "blocked",
                     "Imported as suspended. Run `gateway team resume` to reactivate the team",
@@ -100,14 +101,14 @@ impl Tenants {
                 team.settings.suspended = Some(true);
             }
             if row["metadata"]["cost_centre"].is_string() {
-                verdicts.add_skipped(&subject, "metadata", "Teams do not support custom metadata");
+                report.add_skipped(&subject, "metadata", "Teams do not support custom metadata");
             }
             self.teams.push(team);
         }
         teams
     }
 
-    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, verdicts: &mut ImportReport) {
+    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, report: &mut ImportReport) {
         let mut memberships: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
         for row in source.rows("LiteLLM_TeamMembership") {
             memberships.entry(row["user_id"].as_str().unwrap_or_default()).or_default().push(row);
@@ -130,10 +131,10 @@ impl Tenants {
                 user.settings.email = Patch::Set(email.to_owned());
             }
             let teams = texts(&row["teams"]);
-            assign_team(source, id, &teams, &mut user, &subject, verdicts);
-            limits::read(row, &mut user.settings.owner.limits, &subject, verdicts);
+            assign_team(source, id, &teams, &mut user, &subject, report);
+            limits::read(row, &mut user.settings.owner.limits, &subject, report);
             if !row["max_budget"].is_null() {
-                verdicts.add_approximate(
+                report.add_approximate(
                     &subject,
                     "max_budget",
                     "The budget applies to all of the user's API keys, including team keys",
@@ -145,10 +146,10 @@ impl Tenants {
                 && let Some(budget) = member["budget_id"].as_str().and_then(|id| budgets.get(id))
             {
                 if row["max_budget"].is_null() && teams.len() == 1 {
-                    limits::read(budget, &mut user.settings.owner.limits, &subject, verdicts);
-                    verdicts.add_approximate(&subject, "budget as a member", "Imported as the user's own budget");
+                    limits::read(budget, &mut user.settings.owner.limits, &subject, report);
+                    report.add_approximate(&subject, "budget as a member", "Imported as the user's own budget");
                 } else {
-                    verdicts.add_manual(
+                    report.add_manual(
                         &subject,
                         "budget as a member",
                         "A user has one budget across all teams. Review it with `gateway quota show`",
@@ -156,9 +157,9 @@ impl Tenants {
                 }
             }
             self.spend(row, &format!("user:{name}"), &user.settings.owner.limits);
-            report_role(row, &name, &subject, verdicts);
+            report_role(row, &name, &subject, report);
             if !texts(&row["models"]).is_empty() {
-                verdicts.add_approximate(
+                report.add_approximate(
                     &subject,
                     "models",
                     "The user's allowed models are copied to each of their API keys that has no model list",
@@ -173,9 +174,9 @@ impl Tenants {
         source: &Source,
         (teams, budgets): (&BTreeMap<&str, Vec<String>>, &BTreeMap<&str, &Value>),
         models: &mut Models,
-        verdicts: &mut ImportReport,
+        report: &mut ImportReport,
     ) {
-        let people: BTreeMap<&str, Vec<String>> = source
+        let user_models: BTreeMap<&str, Vec<String>> = source
             .rows("LiteLLM_UserTable")
             .iter()
             .filter_map(|row| Some((row["user_id"].as_str()?, texts(&row["models"]))))
@@ -204,31 +205,31 @@ impl Tenants {
             };
             let mut key =
                 SyncKey { id: Some(hash.to_owned()), name: Some(name.clone()), secrets, ..SyncKey::default() };
-            verdicts.add_exact(&subject, "token", "The API key keeps working");
-            let user = row["user_id"].as_str().filter(|id| !PSEUDO_USERS.contains(id) && people.contains_key(id));
+            report.add_exact(&subject, "token", "The API key keeps working");
+            let user = row["user_id"].as_str().filter(|id| !PSEUDO_USERS.contains(id) && user_models.contains_key(id));
             let team = row["team_id"].as_str().filter(|id| teams.contains_key(id));
             key.settings.user = Patch::set_if_some(user.map(str::to_owned));
             key.settings.team = Patch::set_if_some(team.map(str::to_owned));
             let allowed = self.allowed_models(
                 row,
-                (team.and_then(|team| teams.get(team)), user.and_then(|user| people.get(user))),
+                (team.and_then(|team| teams.get(team)), user.and_then(|user| user_models.get(user))),
                 (&subject, models),
-                verdicts,
+                report,
             );
             if !allowed.is_empty() {
                 key.settings.models = Patch::Set(allowed);
             }
-            self.import_key_limits(row, &mut key, (&subject, budgets), verdicts);
+            self.import_key_limits(row, &mut key, (&subject, budgets), report);
             self.spend(row, &format!("key:{name}"), &key.settings.limits);
-            self.windows(source, row, (&name, hash), &mut key, verdicts);
+            self.windows(source, row, (&name, hash), &mut key, report);
             if !key.secrets.earlier.is_empty() {
-                verdicts.add_exact(
+                report.add_exact(
                     &subject,
                     "rotated",
                     "The previous secret stays valid until the same time as in LiteLLM",
                 );
             }
-            import_key_settings(row, &mut key, &subject, verdicts);
+            import_key_settings(row, &mut key, &subject, report);
             self.keys.push(key);
         }
     }
@@ -239,25 +240,27 @@ impl Tenants {
         row: &Value,
         (team_models, user_models): (Option<&Vec<String>>, Option<&Vec<String>>),
         (subject, models): (&str, &mut Models),
-        verdicts: &mut ImportReport,
+        report: &mut ImportReport,
     ) -> Vec<String> {
         let none = Vec::new();
-        let own = texts(&row["models"]);
-        let own: Vec<String> = own.into_iter().filter(|name| name != "all-proxy-models").collect();
+        let key_models = texts(&row["models"]);
+        let key_models: Vec<String> = key_models.into_iter().filter(|name| name != "all-proxy-models").collect();
         let team_models = team_models.unwrap_or(&none);
-        let mut allowed =
-            match (own.is_empty() || own.iter().any(|name| name == "all-team-models"), team_models.is_empty()) {
-                (true, false) => team_models.clone(),
-                (true, true) => models.expand_allowed(user_models.unwrap_or(&none)),
-                (false, _) => models.expand_allowed(&own),
-            };
+        let mut allowed = match (
+            key_models.is_empty() || key_models.iter().any(|name| name == "all-team-models"),
+            team_models.is_empty(),
+        ) {
+            (true, false) => team_models.clone(),
+            (true, true) => models.expand_allowed(user_models.unwrap_or(&none)),
+            (false, _) => models.expand_allowed(&key_models),
+        };
         for (alias, model) in row["aliases"].as_object().into_iter().flatten() {
-            if models.alias(subject, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
+            if models.alias(subject, alias, model.as_str().unwrap_or_default(), report) && !allowed.is_empty() {
                 allowed.push(alias.clone());
             }
         }
         if !allowed.is_empty() {
-            verdicts.add_exact(subject, "models", "Imported as the key's allowed models");
+            report.add_exact(subject, "models", "Imported as the key's allowed models");
         }
         allowed
     }
@@ -267,29 +270,29 @@ impl Tenants {
         row: &Value,
         key: &mut SyncKey,
         (subject, budgets): (&str, &BTreeMap<&str, &Value>),
-        verdicts: &mut ImportReport,
+        report: &mut ImportReport,
     ) {
-        limits::read(row, &mut key.settings.limits, subject, verdicts);
+        limits::read(row, &mut key.settings.limits, subject, report);
         if let Some((id, budget)) = row["budget_id"].as_str().and_then(|id| Some((id, budgets.get(id)?))) {
             let mut shared = LimitsUpdate::default();
-            limits::read(budget, &mut shared, subject, verdicts);
+            limits::read(budget, &mut shared, subject, report);
             // A budget with a custom name is shared, so it becomes a profile.
             if id.len() < 36 && shared != LimitsUpdate::default() {
-                verdicts.add_exact(subject, "budget_id", "profile");
+                report.add_exact(subject, "budget_id", "profile");
                 self.profiles.insert(id.to_owned(), shared);
                 key.settings.profile = Patch::Set(id.to_owned());
             } else {
                 key.settings.limits = limits::merge(&key.settings.limits, &shared);
             }
             if let (Some(soft), true) = (budget["soft_budget"].as_f64(), budget["max_budget"].is_null()) {
-                verdicts.add_exact(subject, "soft_budget", "Imported as a soft budget, which only warns");
+                report.add_exact(subject, "soft_budget", "Imported as a soft budget, which only warns");
                 BudgetPeriod::Lifetime.set_budget(&mut key.settings.limits, soft);
                 key.settings.limits.soft_quotas = Patch::Set(vec![BudgetPeriod::Lifetime.budget_name().to_owned()]);
             }
         }
         for field in ["model_rpm_limit", "model_tpm_limit"] {
             if row["metadata"][field].is_object() {
-                verdicts.add_manual(
+                report.add_manual(
                     subject,
                     field,
                     "API keys have no per-model rate limits. Limit the model with `gateway model limits update`",
@@ -297,7 +300,7 @@ impl Tenants {
             }
         }
         if row["model_max_budget"].as_object().is_some_and(|models| !models.is_empty()) {
-            verdicts.add_manual(
+            report.add_manual(
                 subject,
                 "model_max_budget",
                 "Set it with `gateway quota set key:NAME --models MODEL --budget-usd USD`",
@@ -312,7 +315,7 @@ impl Tenants {
         row: &Value,
         (name, hash): (&str, &str),
         key: &mut SyncKey,
-        verdicts: &mut ImportReport,
+        report: &mut ImportReport,
     ) {
         for budget in row["budget_limits"].as_array().into_iter().flatten() {
             let duration = budget["budget_duration"].as_str();
@@ -320,8 +323,8 @@ impl Tenants {
             let Some(usd) = budget["max_budget"].as_f64() else { continue };
             period.set_budget(&mut key.settings.limits, usd);
             match note {
-                None => verdicts.add_exact(&format!("key {name}"), "budget_limits", period.budget_name()),
-                Some(note) => verdicts.add_approximate(&format!("key {name}"), "budget_limits", note),
+                None => report.add_exact(&format!("key {name}"), "budget_limits", period.budget_name()),
+                Some(note) => report.add_approximate(&format!("key {name}"), "budget_limits", note),
             }
             let windows = source.rows("LiteLLM_BudgetWindowSpend").iter();
             let mut same =
@@ -363,14 +366,14 @@ fn assign_team(
     teams: &[String],
     user: &mut SyncUser,
     subject: &str,
-    verdicts: &mut ImportReport,
+    report: &mut ImportReport,
 ) {
     // In LiteLLM, no team limits apply to a key without a team. Here, the limits of its user's team would
     // apply.
     let keys = source.rows("LiteLLM_VerificationToken").iter();
     let has_own = !teams.is_empty() && keys.filter(|key| key["user_id"] == id).any(|key| key["team_id"].is_null());
     if has_own {
-        verdicts.add_approximate(
+        report.add_approximate(
             subject,
             "teams",
             "The user is not assigned to a team, so personal keys stay outside team limits. Team keys keep \
@@ -379,8 +382,8 @@ fn assign_team(
     } else if let Some(first) = teams.first() {
         user.settings.team = Patch::Set(first.clone());
         match teams.len() {
-            1 => verdicts.add_exact(subject, "teams", "Imported as the user's team"),
-            _ => verdicts.add_approximate(
+            1 => report.add_exact(subject, "teams", "Imported as the user's team"),
+            _ => report.add_approximate(
                 subject,
                 "teams",
                 "The user is assigned to the first team. API keys keep their own team",
@@ -390,16 +393,16 @@ fn assign_team(
 }
 
 /// Reports how to restore a user's admin role, which is not imported.
-fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut ImportReport) {
+fn report_role(row: &Value, name: &str, subject: &str, report: &mut ImportReport) {
     if row["user_role"] == "proxy_admin_viewer" {
-        verdicts.add_skipped(
+        report.add_skipped(
             subject,
             "user_role",
             "Roles are not imported. For read-only access, assign the `auditor` role with `gateway user \
              update`",
         );
     } else if row["user_role"] == "proxy_admin" {
-        verdicts.add_manual(
+        report.add_manual(
             subject,
             "user_role",
             format!(
@@ -411,26 +414,26 @@ fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut ImportRepo
 }
 
 /// Imports a key's suspension, expiration time, tag and scopes.
-fn import_key_settings(row: &Value, key: &mut SyncKey, subject: &str, verdicts: &mut ImportReport) {
+fn import_key_settings(row: &Value, key: &mut SyncKey, subject: &str, report: &mut ImportReport) {
     if row["blocked"] == true {
-        verdicts.add_exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
+        report.add_exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
         key.settings.suspended = Some(true);
     }
     if !row["expires"].is_null() {
-        verdicts.add_exact(subject, "expires", "Imported as the key's expiration time");
+        report.add_exact(subject, "expires", "Imported as the key's expiration time");
         key.expires_at = Patch::Set(utc_timestamp(&row["expires"]));
     }
     let tags = texts(&row["metadata"]["tags"]);
     if let Some(first) = tags.first() {
         key.settings.tag = Patch::Set(first.clone());
         match tags.len() {
-            1 => verdicts.add_exact(subject, "tags", "Imported as the key's tag"),
-            _ => verdicts.add_approximate(subject, "tags", "Each request has a single tag, so the first one is used"),
+            1 => report.add_exact(subject, "tags", "Imported as the key's tag"),
+            _ => report.add_approximate(subject, "tags", "Each request has a single tag, so the first one is used"),
         }
     }
     let routes = texts(&row["allowed_routes"]);
     if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
-        verdicts.add_approximate(subject, "allowed_routes", "The key can only list models");
+        report.add_approximate(subject, "allowed_routes", "The key can only list models");
         key.settings.scopes = Patch::Set(vec!["models".to_owned()]);
     }
 }
@@ -447,9 +450,9 @@ struct UniqueNames(BTreeSet<String>);
 
 impl UniqueNames {
     fn assign(&mut self, name: &str, id: &str) -> String {
-        let may = |c: char| c.is_alphanumeric() || "-_.@: ',&()+#!".contains(c);
+        let is_allowed = |c: char| c.is_alphanumeric() || "-_.@: ',&()+#!".contains(c);
         let name: String =
-            name.trim().chars().map(|c| if may(c) { c } else { '-' }).take(NAME_CHARS_MAX - 10).collect();
+            name.trim().chars().map(|c| if is_allowed(c) { c } else { '-' }).take(NAME_CHARS_MAX - 10).collect();
         let mut name = name.trim().to_owned();
         let looks_like_an_id = name.is_empty()
             || name.starts_with("tok_")

@@ -42,12 +42,13 @@ struct ImportOutput<'a> {
 }
 
 pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOptions) -> Result<(), Failure> {
-    let wrong = |why: String| Failure::Usage(ensure_period(&format!("Could not import \"{}\": {why}", file.display())));
-    let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    let text = decode(&bytes).map_err(wrong)?;
-    let catalogue = Catalogue::parse(&text).map_err(|error| wrong(error.to_string()))?;
+    let import_failure =
+        |cause: String| Failure::Usage(ensure_period(&format!("Could not import \"{}\": {cause}", file.display())));
+    let bytes = std::fs::read(file).map_err(|error| import_failure(error.to_string()))?;
+    let text = decode(&bytes).map_err(import_failure)?;
+    let catalogue = Catalogue::parse(&text).map_err(|error| import_failure(error.to_string()))?;
     let selection = if options.all {
-        Selection::for_all(&catalogue).map_err(|error| wrong(error.to_string()))?
+        Selection::for_all(&catalogue).map_err(|error| import_failure(error.to_string()))?
     } else {
         let list = context.client.call(prices::LIST.request()).await?;
         let Ok(ServedModelsReport { served, without_price }) = ServedModelsReport::deserialize(list.json()) else {
@@ -55,7 +56,8 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
                 "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };
-        let mut selection = Selection::for_served(&catalogue, &served).map_err(|error| wrong(error.to_string()))?;
+        let mut selection =
+            Selection::for_served(&catalogue, &served).map_err(|error| import_failure(error.to_string()))?;
         // Do not report models that already have a price.
         selection.not_found.retain(|model| without_price.contains(model));
         selection.at_nothing.retain(|model| without_price.contains(model));
@@ -116,7 +118,7 @@ fn summary(result: &PriceImport) -> String {
 /// Formats the models and price fields that could not be imported. Each line starts with a line break.
 fn describe_skipped(selection: &Selection) -> String {
     let mut text = String::new();
-    for (models, what) in [
+    for (models, label) in [
         (&selection.not_found, "Not in the catalog (set a price with `gateway model price set`)"),
         (
             &selection.at_nothing,
@@ -125,7 +127,7 @@ fn describe_skipped(selection: &Selection) -> String {
     ] {
         let names: Vec<&str> = models.iter().map(String::as_str).collect();
         if !names.is_empty() {
-            text += &format!("\n{what}: {}", truncate_list(&names));
+            text += &format!("\n{label}: {}", truncate_list(&names));
         }
     }
     let not_taken: Vec<String> =

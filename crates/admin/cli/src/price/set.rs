@@ -356,7 +356,7 @@ mod tests {
         };
         let all = "class=batch, above=200000,input=5,output=22.5,cached=0.5,cache-write=6.25,cache-write-1h=10";
         assert_eq!(rate(all), Ok(expected));
-        for (wrong, message) in [
+        for (invalid, message) in [
             ("input=5,output=5", "above=TOKENS"),
             ("above=5,input=5", "output=USD"),
             ("class=best,input=5,output=5", "standard, priority, flex, batch"),
@@ -364,7 +364,7 @@ mod tests {
             ("above", "must have the form"),
             ("above=5,input=-5,output=5", "input: must be a price in USD"),
         ] {
-            assert!(rate(wrong).unwrap_err().contains(message), "{wrong}: {:?}", rate(wrong));
+            assert!(rate(invalid).unwrap_err().contains(message), "{invalid}: {:?}", rate(invalid));
         }
     }
 }

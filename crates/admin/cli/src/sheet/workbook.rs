@@ -10,7 +10,7 @@ const MAGIC_BYTES: [&[u8]; 2] = [b"PK\x03\x04", &[0xd0, 0xcf, 0x11, 0xe0]];
 /// The maximum number of cells in a sheet. A compressed file can be small no matter how many cells it contains.
 const CELLS_MAX: usize = 20_000_000;
 
-/// The most text in one sheet of an .xlsx file, which stores a repeated text only once.
+/// The maximum total size of the text in one sheet of an .xlsx file, which stores a repeated text only once.
 const TEXT_BYTES_MAX: usize = 256 << 20;
 
 pub(super) fn is_workbook(bytes: &[u8]) -> bool {
@@ -45,10 +45,10 @@ fn is_too_large(book: &mut Xlsx<Cursor<Vec<u8>>>, name: &str) -> Result<bool, Xl
 
 /// Reads the first sheet that contains `column`.
 pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
-    let why = |error: calamine::Error| {
+    let describe_error = |error: calamine::Error| {
         format!("the spreadsheet is damaged or in an unsupported format ({error}). Save it as \"CSV UTF-8\"")
     };
-    let mut book = open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(why)?;
+    let mut book = open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(describe_error)?;
     for name in book.sheet_names() {
         let too_large = || {
             format!(
@@ -63,7 +63,7 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
         {
             return Err(too_large());
         }
-        let range = book.worksheet_range(&name).map_err(why)?;
+        let range = book.worksheet_range(&name).map_err(describe_error)?;
         if range.width().saturating_mul(range.height()) > CELLS_MAX {
             return Err(too_large());
         }

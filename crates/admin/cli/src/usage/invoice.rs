@@ -50,7 +50,7 @@ impl Vendor {
 }
 
 pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<InvoiceLine>, Failure> {
-    let (column, place) = match vendor {
+    let (column, export_hint) = match vendor {
         Vendor::Openai => {
             ("start_time", "Export the file from OpenAI's Usage page: choose Cost, by day, grouped by line item.")
         }
@@ -59,8 +59,8 @@ pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<InvoiceLine>, Fail
             ("sku_description", "Export the file from Billing > Reports in Google Cloud, grouped by Date > SKU.")
         }
     };
-    let sheet = sheet::read(file, column).map_err(|why| Failure::Usage(format!("{why} {place}")))?;
-    lines(&sheet).map_err(|why| Failure::Usage(format!("Cannot read {}: {why}. {place}", file.display())))
+    let sheet = sheet::read(file, column).map_err(|error| Failure::Usage(format!("{error} {export_hint}")))?;
+    lines(&sheet).map_err(|error| Failure::Usage(format!("Cannot read {}: {error}. {export_hint}", file.display())))
 }
 
 fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<InvoiceLine>, String> {
@@ -80,28 +80,29 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<InvoiceLine>, String> {
         let text =
             |at: Option<usize>| at.and_then(|at| row.get(at)).map(String::as_str).filter(|cell| !cell.is_empty());
         let cell = |name: &str| text(at(name)).map(str::to_lowercase).unwrap_or_default();
-        let wrong = |why: String| format!("line {line}: {why}");
-        let is_of_models =
+        let line_error = |problem: String| format!("line {line}: {problem}");
+        let is_model_usage =
             ["gemini", "vertex", "generative"].iter().any(|word| cell("service_description").contains(word));
         // Skip the totals and taxes below the table, which have no day, and cloud services other than models.
         let Some(day) = text(Some(day_at))
-            .filter(|day| !sheet::is_total_label(day) && (is_of_models || at("service_description").is_none()))
+            .filter(|day| !sheet::is_total_label(day) && (is_model_usage || at("service_description").is_none()))
         else {
             continue;
         };
-        let day = parse_day(day, day_form).ok_or_else(|| wrong(format!("\"{day}\" is not a valid date")))?;
+        let day = parse_day(day, day_form).ok_or_else(|| line_error(format!("\"{day}\" is not a valid date")))?;
         if !["", "usd"].contains(&&*cell("amount_currency")) {
-            return Err(wrong("the cost is not in US dollars, the only supported currency".to_owned()));
+            return Err(line_error("the cost is not in US dollars, the only supported currency".to_owned()));
         }
-        let cost = text(cost_at).map(|cell| number(cell, decimal)).transpose().map_err(wrong)?;
-        let is_of_tokens =
+        let cost = text(cost_at).map(|cell| number(cell, decimal)).transpose().map_err(line_error)?;
+        let is_token_unit =
             ["quantity_unit", "usage_unit"].iter().all(|unit| ["", "tokens", "count"].contains(&&*cell(unit)));
         let tokens = TOKEN_COLUMNS
             .into_iter()
             .filter_map(|name| text(at(name)))
-            .filter(|_| is_of_tokens)
+            .filter(|_| is_token_unit)
             .map(|cell| count(cell, decimal));
-        let tokens = tokens.collect::<Result<Vec<u64>, _>>().map_err(wrong)?.into_iter().reduce(u64::saturating_add);
+        let tokens =
+            tokens.collect::<Result<Vec<u64>, _>>().map_err(line_error)?.into_iter().reduce(u64::saturating_add);
         if cost.is_none() && tokens.is_none() {
             continue;
         }
@@ -169,8 +170,8 @@ fn infer_date_format<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static
 fn parse_day(cell: &str, with_slashes: &str) -> Option<Date> {
     let day = cell.split([' ', 'T']).next()?;
     let written = ["%Y-%m-%d", "%d.%m.%Y", with_slashes].into_iter().find_map(|form| Date::strptime(form, day).ok());
-    let of_seconds = || store::usage::date_from_day(count(cell, None).ok()? / 86_400);
-    written.or_else(of_seconds).filter(|day| day.year() >= 2000)
+    let from_unix_seconds = || store::usage::date_from_day(count(cell, None).ok()? / 86_400);
+    written.or_else(from_unix_seconds).filter(|day| day.year() >= 2000)
 }
 
 #[cfg(test)]
@@ -182,7 +183,7 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let shown =
             |line: &InvoiceLine| format!("{} {} {:?} {:?}", line.day, line.item, line.cost_nano_usd, line.tokens);
-        read(vendor, file.path()).map(|lines| lines.iter().map(shown).collect()).map_err(|why| why.to_string())
+        read(vendor, file.path()).map(|lines| lines.iter().map(shown).collect()).map_err(|error| error.to_string())
     }
 
     #[test]

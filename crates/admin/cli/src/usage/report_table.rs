@@ -7,8 +7,8 @@ use base::format::{count, signed_money};
 
 /// Converts a CSV report to a table. The columns before `calls` identify each row's group.
 pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
-    let unreadable = |why: &dyn std::fmt::Display| {
-        Failure::Unhealthy(format!("Cannot parse the report that the gateway returned: {why}."))
+    let unreadable = |cause: &dyn std::fmt::Display| {
+        Failure::Unhealthy(format!("Cannot parse the report that the gateway returned: {cause}."))
     };
     let mut reader = csv::Reader::from_reader(rows);
     let head = reader.headers().map_err(|error| unreadable(&error))?.clone();
@@ -19,7 +19,7 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
     };
     // A report with one grouping has an ID column, followed by a name column if the group has names.
     let named = place("name").ok();
-    let things = named.unwrap_or(place("calls")?);
+    let group_columns = named.unwrap_or(place("calls")?);
     // A node of the previous release does not separate outcomes, and its `ok` includes provider errors.
     let columns = if place("provider_errors").is_ok() { &TOTAL_COLUMNS[..] } else { &TOTAL_COLUMNS[..3] };
     let numbers = columns.iter().map(|(_, field)| place(field)).collect::<Result<Vec<_>, _>>()?;
@@ -35,15 +35,16 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
     for row in reader.records() {
         let row = row.map_err(|error| unreadable(&error))?;
         let name = named.map(|place| &row[place]).filter(|name| !name.is_empty());
-        let of = row.iter().take(things).map(|of| name.unwrap_or(of));
+        let of = row.iter().take(group_columns).map(|of| name.unwrap_or(of));
         let sums: Vec<i64> = numbers.iter().map(|place| row[*place].parse().unwrap_or(0)).collect();
         for (total, sum) in total.iter_mut().zip(&sums) {
             *total = total.saturating_add(*sum);
         }
         lines.push(line(of.map(|of| if of.is_empty() { "-".to_owned() } else { sanitize(of) }).collect(), &sums));
     }
-    lines.push(line((0..things).map(|place| if place == 0 { "Total" } else { "" }.to_owned()).collect(), &total));
-    let titles: Vec<String> = head.iter().take(things).map(str::to_uppercase).collect();
+    lines
+        .push(line((0..group_columns).map(|place| if place == 0 { "Total" } else { "" }.to_owned()).collect(), &total));
+    let titles: Vec<String> = head.iter().take(group_columns).map(str::to_uppercase).collect();
     let titles: Vec<&str> = titles.iter().map(String::as_str).chain(columns.iter().map(|(title, _)| *title)).collect();
     Ok(table(&titles, lines))
 }

@@ -110,7 +110,7 @@ pub(super) fn parse_users(head: &[String], rows: &[(u64, Vec<String>)]) -> (Vec<
         };
         match read {
             Ok(fields) => users.push(UserRow { line: *line, fields }),
-            Err((name, why)) => errors.push(RowError { line: Some(*line), name: Some(name), why }),
+            Err((name, reason)) => errors.push(RowError { line: Some(*line), name: Some(name), why: reason }),
         }
     }
     (users, errors)
@@ -136,7 +136,7 @@ fn parse_user(head: &[String], row: &[String]) -> Result<JsonObject, (String, St
             }
             _ if value == "none" => 0.into(),
             name if name.ends_with("_usd") && !name.ends_with("_nano_usd") => {
-                sheet::amount(value).map_err(|why| format!("{name}: {why}"))?.into()
+                sheet::amount(value).map_err(|problem| format!("{name}: {problem}"))?.into()
             }
             // A numeric value is a limit.
             name => match sheet::parse_integer(value) {
@@ -152,7 +152,7 @@ fn parse_user(head: &[String], row: &[String]) -> Result<JsonObject, (String, St
         Ok((name.clone(), value))
     });
     let user: Result<_, String> = fields.collect();
-    user.map_err(|why| (named(), why))
+    user.map_err(|problem| (named(), problem))
 }
 
 #[cfg(test)]

@@ -37,9 +37,9 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     }
     for tool in top.array("tools")? {
         // These tools are run by Anthropic.
-        if type_field(&tool)
-            .is_some_and(|kind| ["web_search_", "web_fetch_", "tool_search_"].iter().any(|own| kind.starts_with(own)))
-        {
+        if type_field(&tool).is_some_and(|kind| {
+            ["web_search_", "web_fetch_", "tool_search_"].iter().any(|prefix| kind.starts_with(prefix))
+        }) {
             request.left_out.push("tools".into());
         } else {
             request.tools.push(self::parse_tool(&tool)?);
@@ -221,7 +221,7 @@ fn parse_tool_choice(request: &mut Request, mut choice: Fields<'_>) -> Result<()
 
 fn parse_thinking(mut fields: Fields<'_>) -> Result<Option<Reasoning>, Error> {
     let is_shown = fields.text("display")?.map(|word| word != "omitted");
-    let how = match fields.require_text("type")?.as_str() {
+    let thinking = match fields.require_text("type")?.as_str() {
         "enabled" => {
             let budget = fields.integer("budget_tokens")?.ok_or_else(|| fields.missing_error("budget_tokens"))?;
             Thinking::Budget(
@@ -233,7 +233,7 @@ fn parse_thinking(mut fields: Fields<'_>) -> Result<Option<Reasoning>, Error> {
         _ => return Err(fields.unsupported_error("type")),
     };
     fields.omit_rest();
-    Ok(Some(Reasoning { how, is_shown }))
+    Ok(Some(Reasoning { how: thinking, is_shown }))
 }
 
 fn parse_output_config(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error> {

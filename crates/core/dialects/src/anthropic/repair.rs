@@ -70,10 +70,10 @@ fn may_be_rejected(body: &[u8]) -> bool {
     static SEARCHER: LazyLock<Option<Searcher>> =
         LazyLock::new(|| Searcher::new(SUSPECT_FIELDS.map(|(name, _)| name).into_iter().chain(ROLES)));
     let Some(words) = &*SEARCHER else { return true };
-    let mut goes_on = false;
+    let mut continues = false;
     for word in words.find_iter(body) {
         let Some((_, is_suspect)) = SUSPECT_FIELDS.get(word.pattern().as_usize()) else {
-            goes_on = body[word.range()] == *ROLES[0].as_bytes();
+            continues = body[word.range()] == *ROLES[0].as_bytes();
             continue;
         };
         let value = body[word.end()..].trim_ascii_start().strip_prefix(b":");
@@ -81,7 +81,7 @@ fn may_be_rejected(body: &[u8]) -> bool {
             return true;
         }
     }
-    goes_on
+    continues
 }
 
 fn is_invalid_id(value: &[u8]) -> bool {
@@ -94,8 +94,8 @@ fn is_invalid_id(value: &[u8]) -> bool {
 fn may_be_blank(value: &[u8]) -> bool {
     let Some(text) = value.strip_prefix(b"\"") else { return false };
     let mut rest = text;
-    while let [b' ', behind @ ..] | [b'\\', b'n' | b'r' | b't', behind @ ..] = rest {
-        rest = behind;
+    while let [b' ', tail @ ..] | [b'\\', b'n' | b'r' | b't', tail @ ..] = rest {
+        rest = tail;
     }
     // An escape or a non-ASCII character may be another kind of whitespace.
     matches!(rest, [b'"', ..]) || rest.len() < text.len() && matches!(rest, [b'\\' | 0x80.., ..])
@@ -151,13 +151,13 @@ enum PartContainer {
     Result,
 }
 
-fn repair_parts(parts: &[JsonNode<'_>], within: PartContainer) -> RepairOutcome {
-    let is_unfinished = within == PartContainer::Turn { is_unfinished: true };
+fn repair_parts(parts: &[JsonNode<'_>], container: PartContainer) -> RepairOutcome {
+    let is_unfinished = container == PartContainer::Turn { is_unfinished: true };
     let mut is_changed = false;
     let mut count = 0;
     let written = array_text(|array| {
         for (at, one) in parts.iter().enumerate() {
-            match repair_part(one, within, is_unfinished && at + 1 == parts.len()) {
+            match repair_part(one, container, is_unfinished && at + 1 == parts.len()) {
                 RepairOutcome::Same => array.raw(one.raw),
                 RepairOutcome::Nothing => {
                     is_changed = true;
@@ -178,7 +178,7 @@ fn repair_parts(parts: &[JsonNode<'_>], within: PartContainer) -> RepairOutcome 
     }
 }
 
-fn repair_part(part: &JsonNode<'_>, within: PartContainer, is_unfinished: bool) -> RepairOutcome {
+fn repair_part(part: &JsonNode<'_>, container: PartContainer, is_unfinished: bool) -> RepairOutcome {
     let Some(Members(members)) = Members::parse(part.raw) else { return RepairOutcome::Same };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let with = |name: &str, raw: &str| RepairOutcome::Other(object_text(|o| replace(o, &members, name, raw)));
@@ -195,7 +195,7 @@ fn repair_part(part: &JsonNode<'_>, within: PartContainer, is_unfinished: bool) 
             other => other,
         },
         "\"tool_use\"" => id("id").map_or(RepairOutcome::Same, |id| with("id", &quoted(&id))),
-        "\"tool_result\"" if within != PartContainer::Result => repair_result(&members, id("tool_use_id")),
+        "\"tool_result\"" if container != PartContainer::Result => repair_result(&members, id("tool_use_id")),
         "\"image\"" => {
             repair_source(member("source").unwrap_or_default()).map_or(RepairOutcome::Same, |raw| with("source", &raw))
         }

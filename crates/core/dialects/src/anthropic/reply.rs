@@ -99,8 +99,8 @@ impl Writer {
         self.blocks += 1;
         let text = object_text(|o| {
             o.text("type", "content_block_start").integer("index", index);
-            let said = BlockContent { block: block.clone(), text: String::new(), signature: None };
-            o.object("content_block", |o| write_block(o, &said));
+            let block_content = BlockContent { block: block.clone(), text: String::new(), signature: None };
+            o.object("content_block", |o| write_block(o, &block_content));
         });
         sse::write(out, Some("content_block_start"), &text);
         self.open = Some(block);
@@ -135,19 +135,19 @@ impl Writer {
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
-    let has_refused = answer.blocks.iter().any(|said| said.block == Block::Refusal);
+pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+    let has_refusal = response.blocks.iter().any(|block_content| block_content.block == Block::Refusal);
     let mut out = Vec::new();
     object(&mut out, |o| {
         write_metadata(o, meta);
         o.array("content", |content| {
-            for said in &answer.blocks {
-                content.object(|o| write_block(o, said));
+            for block_content in &response.blocks {
+                content.object(|o| write_block(o, block_content));
             }
         });
-        o.text("stop_reason", stop_reason(answer.stop.as_ref(), answer.has_tools(), has_refused));
-        write_stop_sequence(o, answer.stop.as_ref());
-        o.object("usage", |o| write_usage(o, &answer.usage.clone().unwrap_or_default()));
+        o.text("stop_reason", stop_reason(response.stop.as_ref(), response.has_tools(), has_refusal));
+        write_stop_sequence(o, response.stop.as_ref());
+        o.object("usage", |o| write_usage(o, &response.usage.clone().unwrap_or_default()));
     });
     out
 }
@@ -157,16 +157,16 @@ fn write_metadata(o: &mut Object<'_>, meta: &ResponseMeta) {
     o.text("model", &meta.model);
 }
 
-fn write_block(o: &mut Object<'_>, said: &BlockContent) {
-    match &said.block {
-        Block::Text | Block::Refusal => _ = o.text("type", "text").text("text", &said.text),
+fn write_block(o: &mut Object<'_>, block_content: &BlockContent) {
+    match &block_content.block {
+        Block::Text | Block::Refusal => _ = o.text("type", "text").text("text", &block_content.text),
         Block::Thinking => {
-            o.text("type", "thinking").text("thinking", &said.text);
-            o.text("signature", said.signature.as_deref().unwrap_or_default());
+            o.text("type", "thinking").text("thinking", &block_content.text);
+            o.text("signature", block_content.signature.as_deref().unwrap_or_default());
         }
         Block::Redacted(data) => _ = o.text("type", "redacted_thinking").text("data", data),
         Block::Tool { id, name } => {
-            let arguments = said.arguments();
+            let arguments = block_content.arguments();
             let is_object = arguments.trim_start().starts_with('{')
                 && serde_json::from_str::<serde::de::IgnoredAny>(arguments).is_ok();
             o.text("type", "tool_use").text("id", id).text("name", name);
@@ -180,7 +180,7 @@ fn write_block(o: &mut Object<'_>, said: &BlockContent) {
     }
 }
 
-fn stop_reason(stop: Option<&StopReason>, has_tools: bool, has_refused: bool) -> &'static str {
+fn stop_reason(stop: Option<&StopReason>, has_tools: bool, has_refusal: bool) -> &'static str {
     match stop {
         Some(StopReason::Length) => "max_tokens",
         Some(StopReason::Tool) => "tool_use",
@@ -189,7 +189,7 @@ fn stop_reason(stop: Option<&StopReason>, has_tools: bool, has_refused: bool) ->
         Some(StopReason::Pause) => "pause_turn",
         Some(StopReason::Context) => "model_context_window_exceeded",
         _ if has_tools => "tool_use",
-        _ if has_refused => "refusal",
+        _ if has_refusal => "refusal",
         _ => "end_turn",
     }
 }

@@ -105,9 +105,9 @@ impl Reader {
             return Ok(());
         }
         out.push(Event::Start { id: message.id, model: message.model });
-        for (place, content) in (0..).zip(message.content) {
-            self.start_block(place, content, out)?;
-            self.end_block(place, out);
+        for (index, content) in (0..).zip(message.content) {
+            self.start_block(index, content, out)?;
+            self.end_block(index, out);
         }
         out.extend(message.stop_reason.map(|reason| Event::Stop(parse_stop(&reason, message.stop_sequence))));
         self.has_container = message.container.is_some();
@@ -122,7 +122,7 @@ impl Reader {
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let step: StreamEvent<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
-        let place = step.index.unwrap_or_else(|| self.lanes.open_key().unwrap_or(0));
+        let index = step.index.unwrap_or_else(|| self.lanes.open_key().unwrap_or(0));
         match step.r#type.as_str() {
             "message_start" => {
                 let message = step.message.ok_or("starts without a message")?;
@@ -131,17 +131,17 @@ impl Reader {
             }
             "content_block_start" => {
                 // Reusing an index ends the previous block with that index.
-                self.end_block(place, out);
+                self.end_block(index, out);
                 if let Some(content) = step.content_block {
-                    self.start_block(place, content, out)?;
+                    self.start_block(index, content, out)?;
                 }
             }
             "content_block_delta" => {
                 if let Some(delta) = step.delta {
-                    self.handle_delta(place, delta, out);
+                    self.handle_delta(index, delta, out);
                 }
             }
-            "content_block_stop" => self.end_block(place, out),
+            "content_block_stop" => self.end_block(index, out),
             "message_delta" => {
                 if let Some(delta) = step.delta {
                     self.has_container |= delta.container.is_some();
@@ -163,7 +163,7 @@ impl Reader {
         Ok(())
     }
 
-    fn start_block(&mut self, place: u64, content: Content<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
+    fn start_block(&mut self, index: u64, content: Content<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let (block, text) = match content.r#type.as_str() {
             "text" => (Block::Text, content.text),
             "thinking" => (Block::Thinking, content.thinking),
@@ -173,7 +173,7 @@ impl Reader {
                     return Err("contains a tool call without a name");
                 };
                 let input = content.input.map(|raw| raw.get().to_owned());
-                self.inputs.extend(input.filter(|raw| raw != "{}").map(|raw| (place, raw)));
+                self.inputs.extend(input.filter(|raw| raw != "{}").map(|raw| (index, raw)));
                 (Block::Tool { id, name }, None)
             }
             "server_tool_use" => {
@@ -190,47 +190,47 @@ impl Reader {
             // Ignore the results of Anthropic's server tools and future block types.
             _ => return Ok(()),
         };
-        self.lanes.start(place, Event::Open(block), out);
+        self.lanes.start(index, Event::Open(block), out);
         for event in [
             text.filter(|text| !text.is_empty()).map(Event::Delta),
             content.signature.filter(|text| !text.is_empty()).map(Event::Signature),
         ] {
-            event.into_iter().for_each(|event| self.lanes.push(place, event, out));
+            event.into_iter().for_each(|event| self.lanes.push(index, event, out));
         }
         Ok(())
     }
 
-    fn handle_delta(&mut self, place: u64, delta: Delta, out: &mut Vec<Event>) {
+    fn handle_delta(&mut self, index: u64, delta: Delta, out: &mut Vec<Event>) {
         // Accept text for a block that was never started by opening the block implicitly.
         let block = match (&delta.text, &delta.thinking) {
             (Some(_), _) => Some(Block::Text),
             (_, Some(_)) => Some(Block::Thinking),
             _ => None,
         };
-        if let Some(block) = block.filter(|_| !self.lanes.contains(place)) {
-            self.lanes.start(place, Event::Open(block), out);
+        if let Some(block) = block.filter(|_| !self.lanes.contains(index)) {
+            self.lanes.start(index, Event::Open(block), out);
         }
         let event = match delta.r#type.as_deref() {
             Some("signature_delta") => delta.signature.map(Event::Signature),
             Some("input_json_delta") => {
-                self.inputs.retain(|(other, _)| *other != place);
+                self.inputs.retain(|(other, _)| *other != index);
                 delta.partial_json.filter(|text| !text.is_empty()).map(Event::Delta)
             }
             _ => delta.text.or(delta.thinking).filter(|text| !text.is_empty()).map(Event::Delta),
         };
-        event.into_iter().for_each(|event| self.lanes.push(place, event, out));
+        event.into_iter().for_each(|event| self.lanes.push(index, event, out));
     }
 
-    fn end_block(&mut self, place: u64, out: &mut Vec<Event>) {
-        if let Some(at) = self.inputs.iter().position(|(other, _)| *other == place) {
-            self.lanes.push(place, Event::Delta(self.inputs.remove(at).1), out);
+    fn end_block(&mut self, index: u64, out: &mut Vec<Event>) {
+        if let Some(at) = self.inputs.iter().position(|(other, _)| *other == index) {
+            self.lanes.push(index, Event::Delta(self.inputs.remove(at).1), out);
         }
-        self.lanes.end(place, out);
+        self.lanes.end(index, out);
     }
 
     fn end_all(&mut self, out: &mut Vec<Event>) {
-        for (place, input) in std::mem::take(&mut self.inputs) {
-            self.lanes.push(place, Event::Delta(input), out);
+        for (index, input) in std::mem::take(&mut self.inputs) {
+            self.lanes.push(index, Event::Delta(input), out);
         }
         self.lanes.end_all(out);
     }

@@ -92,17 +92,17 @@ enum ThinkingConfig {
 }
 
 fn thinking_config(request: &Request, profile: Profile, output_max: u64) -> Option<ThinkingConfig> {
-    let Reasoning { how, is_shown } = request.reasoning?;
+    let Reasoning { how: thinking, is_shown } = request.reasoning?;
     let model = profile.model;
     if model.thinking != ThinkingStyle::Effort {
-        return budget(request, how, output_max).map(ThinkingConfig::Budget);
+        return budget(request, thinking, output_max).map(ThinkingConfig::Budget);
     }
     // Tool use can be forced only if thinking is off.
     let is_forced = matches!(request.choice, Some(ToolChoice::Any(_)));
-    match how {
+    match thinking {
         _ if is_forced => model.off.as_deref().map(ThinkingConfig::Off),
-        Thinking::Off => model.effort(how).map(ThinkingConfig::Off),
-        how => Some(ThinkingConfig::Free { effort: model.effort(how), is_shown: is_shown == Some(true) }),
+        Thinking::Off => model.effort(thinking).map(ThinkingConfig::Off),
+        thinking => Some(ThinkingConfig::Free { effort: model.effort(thinking), is_shown: is_shown == Some(true) }),
     }
 }
 
@@ -110,8 +110,8 @@ fn thinking_config(request: &Request, profile: Profile, output_max: u64) -> Opti
 ///
 /// Returns `None` if no budget is requested or the limit is too small. Also returns `None` if Anthropic would reject
 /// thinking, which happens when tool use is forced and in the middle of a turn that started without thinking.
-fn budget(request: &Request, how: Thinking, output_max: u64) -> Option<u64> {
-    let wanted = match how {
+fn budget(request: &Request, thinking: Thinking, output_max: u64) -> Option<u64> {
+    let wanted = match thinking {
         Thinking::Off | Thinking::Free => return None,
         Thinking::Budget(tokens) => tokens,
         Thinking::Effort(effort) => effort.budget(),

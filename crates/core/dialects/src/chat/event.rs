@@ -120,9 +120,9 @@ pub struct BlockContent {
 impl ModelResponse {
     /// Assembles a response from its events.
     pub fn from_events(events: impl IntoIterator<Item = Event>) -> Self {
-        let mut answer = Self::default();
-        events.into_iter().for_each(|event| answer.apply(event));
-        answer
+        let mut response = Self::default();
+        events.into_iter().for_each(|event| response.apply(event));
+        response
     }
 
     /// Applies an event to the response.
@@ -134,13 +134,13 @@ impl ModelResponse {
             }
             Event::Open(block) => self.blocks.push(BlockContent { block, text: String::new(), signature: None }),
             Event::Delta(text) => {
-                if let Some(said) = self.blocks.last_mut() {
-                    said.text.push_str(&text);
+                if let Some(content) = self.blocks.last_mut() {
+                    content.text.push_str(&text);
                 }
             }
             Event::Signature(signature) => {
-                if let Some(said) = self.blocks.last_mut() {
-                    said.signature = Some(signature);
+                if let Some(content) = self.blocks.last_mut() {
+                    content.signature = Some(signature);
                 }
             }
             Event::Stop(stop) => self.stop = Some(stop),
@@ -149,14 +149,14 @@ impl ModelResponse {
         }
     }
 
-    /// Returns the concatenated text of all blocks that match `is_it`.
-    pub fn texts(&self, is_it: impl Fn(&Block) -> bool) -> String {
-        self.blocks.iter().filter(|said| is_it(&said.block)).map(|said| said.text.as_str()).collect()
+    /// Returns the concatenated text of all blocks that match `predicate`.
+    pub fn texts(&self, predicate: impl Fn(&Block) -> bool) -> String {
+        self.blocks.iter().filter(|content| predicate(&content.block)).map(|content| content.text.as_str()).collect()
     }
 
     /// Returns whether the response contains a tool call.
     pub fn has_tools(&self) -> bool {
-        self.blocks.iter().any(|said| matches!(said.block, Block::Tool { .. }))
+        self.blocks.iter().any(|content| matches!(content.block, Block::Tool { .. }))
     }
 }
 

@@ -43,8 +43,8 @@ impl Text {
     /// Returns whether the text is non-empty and contains only whitespace.
     pub(crate) fn is_blank(&self) -> bool {
         let mut rest = &self.0.as_bytes()[1..];
-        while let [b' ', behind @ ..] | [b'\\', b'n' | b'r' | b't', behind @ ..] = rest {
-            rest = behind;
+        while let [b' ', tail @ ..] | [b'\\', b'n' | b'r' | b't', tail @ ..] = rest {
+            rest = tail;
         }
         // An escape or a non-ASCII character may be another kind of whitespace.
         matches!(rest, [b'"' | b'\\' | 0x80.., ..]) && !self.is_empty() && self.decode().trim().is_empty()
@@ -58,8 +58,8 @@ impl PartialEq for Text {
 }
 
 impl<T: AsRef<str>> From<T> for Text {
-    fn from(said: T) -> Self {
-        Self(quoted(said.as_ref()))
+    fn from(text: T) -> Self {
+        Self(quoted(text.as_ref()))
     }
 }
 

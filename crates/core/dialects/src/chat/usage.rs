@@ -1,4 +1,5 @@
-//! The usage of a response in one form for every provider and endpoint. [`Usage::items`] turns it into billable items.
+//! The usage of a response in one form for every provider and endpoint. [`Usage::for_each_item`] splits it into
+//! billable items.
 
 use super::{ImageOptions, ToolKind};
 
@@ -246,18 +247,18 @@ impl Usage {
         *known = std::mem::take(known).plus_tokens(&call.usage);
     }
 
-    /// Returns the worst-case usage of a request: `most` tokens in total, with all tokens beyond the input counted as
-    /// output.
-    pub fn worst_case(prompt_counted: u64, most: u64) -> Self {
-        let prompt = prompt_counted.min(most);
-        Self { prompt, completion: most - prompt, ..Self::default() }
+    /// Returns the worst-case usage of a request: `used_max` tokens in total, with all tokens beyond the input counted
+    /// as output.
+    pub fn worst_case(prompt_counted: u64, used_max: u64) -> Self {
+        let prompt = prompt_counted.min(used_max);
+        Self { prompt, completion: used_max - prompt, ..Self::default() }
     }
 
     /// Accepts the reported usage if it is plausible, and otherwise replaces it with [`Self::worst_case`].
     ///
     /// The plausibility limit is high because provider-run tools can call the model several times in one request. The
     /// limit prevents a nonsensical value from leaving a pool permanently in debt.
-    pub fn clamp_to_plausible(self, prompt_counted: u64, most: u64) -> Self {
+    pub fn clamp_to_plausible(self, prompt_counted: u64, used_max: u64) -> Self {
         let mut hosted = self.hosted;
         let tokens = self.sub_calls.iter().fold(self.total(), |sum, call| sum.saturating_add(call.usage.total()));
         if tokens > TOKENS_MAX || ToolKind::ALL.into_iter().any(|tool| *hosted.count_mut(tool) > HOSTED_CALLS_MAX) {
@@ -266,7 +267,7 @@ impl Usage {
                 billed_as,
                 in_region,
                 basis: UsageBasis::Implausible,
-                ..Self::worst_case(prompt_counted, most)
+                ..Self::worst_case(prompt_counted, used_max)
             };
         }
         Self {

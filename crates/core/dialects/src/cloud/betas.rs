@@ -26,20 +26,20 @@ const MANTLE_BETAS: &str = "claude-code-20250219 per-turn-control-2026-07-01 str
 
 impl Cloud {
     /// Returns this platform's name for a beta feature, or `None` if the platform does not support the feature.
-    pub fn beta_name(self, said: &str) -> Option<&str> {
-        let own = match self {
-            Self::Azure => return Some(said),
+    pub fn beta_name(self, beta: &str) -> Option<&str> {
+        let platform_betas = match self {
+            Self::Azure => return Some(beta),
             Self::Vertex => VERTEX_BETAS,
             Self::Bedrock => BEDROCK_BETAS,
             Self::BedrockMantle => MANTLE_BETAS,
         };
         // Rename these betas instead of dropping them, because their requests contain fields that are rejected without
         // the beta.
-        let name = match said {
+        let name = match beta {
             "advanced-tool-use-2025-11-20" => "tool-search-tool-2025-10-19",
             "per-turn-control-2026-07-01" if self == Self::Bedrock => "mid-conversation-output-config-2026-07-01",
             same => same,
         };
-        COMMON_BETAS.split(' ').chain(own.split(' ')).find(|known| *known == name)
+        COMMON_BETAS.split(' ').chain(platform_betas.split(' ')).find(|known| *known == name)
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn adapt_request(
     cloud: Cloud,
     model: &str,
     body: &str,
-    said: &ClaudeHeaders,
+    headers: &ClaudeHeaders,
 ) -> Result<Option<String>, Error> {
     // Bedrock has been seen to reject Claude Code's billing header line (anthropics/claude-code#24168), and no platform
     // needs it.
@@ -28,27 +28,27 @@ pub(super) fn adapt_request(
     let cleaned = without_scopes(unbilled.as_deref().unwrap_or(body)).or(unbilled);
     let body = cleaned.as_deref().unwrap_or(body);
     let Members(mut members) = serde_json::from_str(body).map_err(|cause| crate::invalid_json_error(&cause))?;
-    if let Some((member, what)) = unsupported_field(cloud, &members).or_else(|| unsupported_tool(cloud, &members)) {
-        return Err(cloud.unsupported_error(member, &what));
+    if let Some((member, feature)) = unsupported_field(cloud, &members).or_else(|| unsupported_tool(cloud, &members)) {
+        return Err(cloud.unsupported_error(member, &feature));
     }
-    if let Some(what) = unsupported_source(cloud, body) {
-        return Err(cloud.unsupported_error("messages", what));
+    if let Some(feature) = unsupported_source(cloud, body) {
+        return Err(cloud.unsupported_error("messages", feature));
     }
-    let version = match said.version.as_deref() {
+    let version = match headers.version.as_deref() {
         _ if cloud.uses_invoke_model(model) => "bedrock-2023-05-31",
         _ if cloud != Cloud::Vertex => return Ok(cleaned),
         None | Some(FIRST_VERSION) => "vertex-2023-10-16",
         Some(newer) => newer,
     };
     let version = quoted(version);
-    let betas = array_text(|array| said.betas.iter().for_each(|beta| array.text(beta)));
+    let betas = array_text(|array| headers.betas.iter().for_each(|beta| array.text(beta)));
     // The model is specified in the path.
     remove(&mut members, "model");
     remove(&mut members, "anthropic_version");
     members.push(("anthropic_version".into(), &version));
     if cloud.uses_invoke_model(model) {
         remove(&mut members, "stream");
-        if !said.betas.is_empty() {
+        if !headers.betas.is_empty() {
             remove(&mut members, "anthropic_beta");
             members.push(("anthropic_beta".into(), &betas));
         }
@@ -68,13 +68,13 @@ fn without_scopes(body: &str) -> Option<String> {
 }
 
 fn unsupported_field(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
-    let lacked: &[&str] = match cloud {
+    let unsupported: &[&str] = match cloud {
         // Support for other features depends on who hosts the deployment, and Azure itself names the feature when it
         // rejects one.
         Cloud::Azure => &["fallbacks"],
         _ => &["fallbacks", "mcp_servers", "container", "inference_geo"],
     };
-    if let Some(name) = lacked.iter().find(|name| member(request, name).is_some_and(|raw| raw != "[]")) {
+    if let Some(name) = unsupported.iter().find(|name| member(request, name).is_some_and(|raw| raw != "[]")) {
         return Some((name, format!("`{name}`")));
     }
     let mut has_format = false;
@@ -85,7 +85,7 @@ fn unsupported_field(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str
 }
 
 fn unsupported_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
-    let lacked: &[&str] = match cloud {
+    let unsupported: &[&str] = match cloud {
         Cloud::Azure => &["advisor"],
         Cloud::Vertex => &["advisor", "code_execution", "web_fetch", "mcp_toolset"],
         Cloud::Bedrock | Cloud::BedrockMantle => {
@@ -95,7 +95,7 @@ fn unsupported_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str,
     let mut found = None;
     visit(member(request, "tools")?, &[], &mut |tool| {
         let kind = member(tool, "type").unwrap_or_default().trim_matches('"');
-        found = found.or(lacked.iter().find(|name| kind.starts_with(**name)));
+        found = found.or(unsupported.iter().find(|name| kind.starts_with(**name)));
     });
     found.map(|name| ("tools", format!("the `{name}` tool")))
 }

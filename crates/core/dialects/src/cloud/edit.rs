@@ -30,10 +30,10 @@ pub(super) fn edit_objects(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut O
     new.iter().any(Option::is_some).then(|| to_json(&pairs.collect()))
 }
 
-/// Calls `see` on each object at `path`.
-pub(super) fn visit(raw: &str, path: &[&str], see: &mut dyn FnMut(&Object<'_>)) {
+/// Calls `visitor` on each object at `path`.
+pub(super) fn visit(raw: &str, path: &[&str], visitor: &mut dyn FnMut(&Object<'_>)) {
     edit_objects(raw, path, &mut |object| {
-        see(object);
+        visitor(object);
         false
     });
 }

@@ -26,7 +26,7 @@ pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
     if !matches!(cloud, Cloud::Bedrock | Cloud::BedrockMantle) || !contains(body, "\"tools\"") {
         return Ok(());
     }
-    let mut lacked = None;
+    let mut unsupported = None;
     visit(body, &["tools"], &mut |tool| {
         let kind = member(tool, "type").unwrap_or_default().trim_matches('"');
         let found = match kind {
@@ -35,7 +35,7 @@ pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
             _ if kind.starts_with("web_search") && cloud == Cloud::Bedrock => Some("the `web_search` tool".to_owned()),
             _ => None,
         };
-        lacked = lacked.take().or(found);
+        unsupported = unsupported.take().or(found);
     });
-    lacked.map_or(Ok(()), |what| Err(cloud.unsupported_error("tools", &what)))
+    unsupported.map_or(Ok(()), |feature| Err(cloud.unsupported_error("tools", &feature)))
 }

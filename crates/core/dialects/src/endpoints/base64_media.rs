@@ -9,14 +9,14 @@ use std::ops::Range;
 const MEDIA_FIELDS: [&str; 3] = ["\"b64_json\"", "\"image_base64\"", "\"audio\""];
 
 /// Returns the response with each base64 value replaced by an empty string.
-pub fn strip_base64(answer: &str) -> String {
-    apply_edits(answer, &base64_ranges(answer).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
+pub fn strip_base64(response: &str) -> String {
+    apply_edits(response, &base64_ranges(response).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
 }
 
-/// Restores the base64 values of the original `answer` into its edited copy `changed`.
-pub fn restore_base64(changed: &str, answer: &str) -> String {
-    let pairs = base64_ranges(changed).into_iter().zip(base64_ranges(answer));
-    apply_edits(changed, &pairs.map(|(empty, at)| (empty, answer[at].to_owned())).collect::<Vec<_>>())
+/// Restores the base64 values of the original `response` into its edited copy `changed`.
+pub fn restore_base64(changed: &str, response: &str) -> String {
+    let pairs = base64_ranges(changed).into_iter().zip(base64_ranges(response));
+    apply_edits(changed, &pairs.map(|(empty, at)| (empty, response[at].to_owned())).collect::<Vec<_>>())
 }
 
 /// Returns the byte ranges of the base64 values, excluding their quotes.

@@ -20,8 +20,8 @@ pub struct ReportedUsage {
 
 impl ReportedUsage {
     /// Parses the usage from a response or a stream event. Anything other than a JSON object yields no usage.
-    pub fn parse(kind: &EndpointKind, answer: &[u8]) -> Self {
-        serde_json::from_slice(answer).map(|members| Self::from_members(kind, &members)).unwrap_or_default()
+    pub fn parse(kind: &EndpointKind, response: &[u8]) -> Self {
+        serde_json::from_slice(response).map(|members| Self::from_members(kind, &members)).unwrap_or_default()
     }
 
     fn from_members(kind: &EndpointKind, members: &Members<'_>) -> Self {
@@ -90,21 +90,22 @@ fn tokens(usage: &Value) -> Option<Usage> {
 pub fn read_event(kind: &EndpointKind, data: &[u8], seen: &mut ResponseSummary) -> EventAction {
     seen.done |= data == b"[DONE]";
     let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return EventAction::All };
-    let told = ReportedUsage::from_members(kind, &members);
+    let reported = ReportedUsage::from_members(kind, &members);
     let name = member(&members, "type").unwrap_or_default();
-    let is_picture = kind.unit == Unit::Image && name.ends_with(".completed\"");
-    seen.finished |= is_picture || name.ends_with(".done\"");
+    let is_image = kind.unit == Unit::Image && name.ends_with(".completed\"");
+    seen.finished |= is_image || name.ends_with(".done\"");
     let before = std::mem::take(&mut seen.told);
-    let tokens = match (before.tokens, told.tokens) {
+    let tokens = match (before.tokens, reported.tokens) {
         // Each image reports the shared prompt again.
-        (Some(earlier), Some(now)) if is_picture => Some(Usage {
+        (Some(earlier), Some(now)) if is_image => Some(Usage {
             completion: earlier.completion.saturating_add(now.completion),
             image: MediaTokens { output: earlier.image.output.saturating_add(now.image.output), ..now.image },
             ..now
         }),
         (earlier, now) => now.or(earlier),
     };
-    let amount = if is_picture { Some(before.amount.unwrap_or(0) + 1) } else { told.amount.or(before.amount) };
-    seen.told = ReportedUsage { tokens, amount, image_options: before.image_options.with_reported(told.image_options) };
+    let amount = if is_image { Some(before.amount.unwrap_or(0) + 1) } else { reported.amount.or(before.amount) };
+    seen.told =
+        ReportedUsage { tokens, amount, image_options: before.image_options.with_reported(reported.image_options) };
     EventAction::All
 }

@@ -29,23 +29,23 @@ pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<
                 .or_else(|| litellm_fields::classify(name))
         }
     };
-    let mut asked = request_outline::read_kind(kind, body, named)?;
-    if asked.head.model.is_empty() {
+    let mut outline = request_outline::read_kind(kind, body, named)?;
+    if outline.head.model.is_empty() {
         let model = kind.default_model.ok_or_else(|| Error::invalid("model", "You must provide a model parameter."))?;
-        model.clone_into(&mut asked.head.model);
+        model.clone_into(&mut outline.head.model);
     }
     if let [first, ..] = kind.needs
-        && kind.needs.iter().all(|name| asked.member(body, name).is_none())
+        && kind.needs.iter().all(|name| outline.member(body, name).is_none())
     {
         return Err(Error::invalid(*first, format!("Missing required parameter: '{first}'.")));
     }
     if kind.is_like_chat() {
         let prompts =
-            asked.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| count_prompts(raw)).max();
-        asked.prompt_count = prompts.unwrap_or(1);
-        asked.head.choices = asked.head.choices.saturating_mul(asked.prompt_count);
+            outline.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| count_prompts(raw)).max();
+        outline.prompt_count = prompts.unwrap_or(1);
+        outline.head.choices = outline.head.choices.saturating_mul(outline.prompt_count);
     }
-    Ok(asked)
+    Ok(outline)
 }
 
 /// Returns the number of prompts in a field. An array of token IDs is one prompt.
@@ -59,26 +59,26 @@ pub(super) fn is_numbers(raw: &str) -> bool {
 
 /// Returns whether a request contains input that the gateway cannot inspect: files, audio, or token IDs instead of
 /// text.
-pub fn is_unreadable(asked: &RequestOutline, body: &[u8]) -> bool {
-    let Some(kind) = asked.kind else { return false };
-    let opens_conversation = *kind == REALTIME && asked.member(body, "response").is_none();
+pub fn is_unreadable(outline: &RequestOutline, body: &[u8]) -> bool {
+    let Some(kind) = outline.kind else { return false };
+    let opens_conversation = *kind == REALTIME && outline.member(body, "response").is_none();
     let has =
         |raw: &str| is_numbers(raw) || elements("", raw).is_ok_and(|all| all.iter().any(|one| is_numbers(one.raw)));
     kind.sent == RequestEncoding::Form
         || kind.unit == Unit::Page
         || opens_conversation
-        || asked.prompts(body).any(|(_, raw)| has(raw))
+        || outline.prompts(body).any(|(_, raw)| has(raw))
 }
 
 /// Returns the client's request body with the upstream model name and the output token limit applied.
 pub fn build_upstream_body(
     kind: &EndpointKind,
-    asked: &RequestOutline,
+    outline: &RequestOutline,
     body: &Bytes,
     changes: RequestChanges<'_>,
 ) -> UpstreamBody {
     let changes = RequestChanges { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
-    UpstreamBody { body: splice::splice(asked, body, changes).0, ..UpstreamBody::default() }
+    UpstreamBody { body: splice::splice(outline, body, changes).0, ..UpstreamBody::default() }
 }
 
 /// Converts the JSON representation of a form back to form fields. File placeholders are skipped.

@@ -142,8 +142,8 @@ const fn lookup_kind(name: &'static str, path: &'static str, needs: &'static [&'
     EndpointKind { scope: Scope::Chat, texts: &[], gives: OutputKind::Lookup, ..vllm_kind(name, path, needs) }
 }
 
-fn estimate_single(asked: &RequestView<'_>) -> WorstCaseUsage {
-    WorstCaseUsage { prompt: asked.text_tokens(), ..WorstCaseUsage::exactly(1) }
+fn estimate_single(request: &RequestView<'_>) -> WorstCaseUsage {
+    WorstCaseUsage { prompt: request.text_tokens(), ..WorstCaseUsage::exactly(1) }
 }
 
 /// The tokens of an input image for `gpt-image-1`, at most. Source: OpenAI, "Image generation", "Cost and latency".
@@ -164,59 +164,66 @@ pub fn image_output_tokens(options: ImageOptions) -> u64 {
     pixels / pixels_per_token + 300
 }
 
-fn estimate_images(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let images = asked.number("n").map_or(1, |n| n.ceil() as u64).max(1);
-    let read = (asked.attached.files + asked.length("images").unwrap_or(0)).saturating_mul(IMAGE_INPUT_TOKENS);
+fn estimate_images(request: &RequestView<'_>) -> WorstCaseUsage {
+    let images = request.number("n").map_or(1, |n| n.ceil() as u64).max(1);
+    let read = (request.attached.files + request.length("images").unwrap_or(0)).saturating_mul(IMAGE_INPUT_TOKENS);
     WorstCaseUsage {
         amount: images,
         sure: None,
-        prompt: asked.text_tokens(),
+        prompt: request.text_tokens(),
         media_prompt: read,
-        completion: images.saturating_mul(image_output_tokens(asked.image_options())),
+        completion: images.saturating_mul(image_output_tokens(request.image_options())),
     }
 }
 
 /// Returns the worst-case usage of a speech request. A token-priced model generates about 21 tokens per second of
 /// audio, which covers about 15 bytes of text in any script.
-fn estimate_speech(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let input = asked.string("input").unwrap_or_default();
-    let speed = asked.number("speed").unwrap_or(1.0).clamp(0.25, 1.0);
+fn estimate_speech(request: &RequestView<'_>) -> WorstCaseUsage {
+    let input = request.string("input").unwrap_or_default();
+    let speed = request.number("speed").unwrap_or(1.0).clamp(0.25, 1.0);
     let completion = (2.0 * input.len() as f64 / speed) as u64;
-    WorstCaseUsage { prompt: asked.text_tokens(), completion, ..WorstCaseUsage::exactly(input.chars().count() as u64) }
+    WorstCaseUsage {
+        prompt: request.text_tokens(),
+        completion,
+        ..WorstCaseUsage::exactly(input.chars().count() as u64)
+    }
 }
 
 /// Returns the worst-case usage of a request with audio input. A token-priced model uses up to 20 input tokens per
 /// second of audio, and speech stays below 10 text tokens per second.
-fn estimate_audio_input(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let milliseconds = asked.attached.milliseconds;
+fn estimate_audio_input(request: &RequestView<'_>) -> WorstCaseUsage {
+    let milliseconds = request.attached.milliseconds;
     WorstCaseUsage {
         amount: milliseconds,
-        sure: (!asked.attached.is_guessed).then_some(milliseconds),
-        prompt: asked.text_tokens(),
+        sure: (!request.attached.is_guessed).then_some(milliseconds),
+        prompt: request.text_tokens(),
         media_prompt: milliseconds.div_ceil(50),
         completion: milliseconds.div_ceil(100),
     }
 }
 
 /// Returns the worst-case usage of a realtime response, which takes the entire conversation as input again.
-fn estimate_realtime(asked: &RequestView<'_>) -> WorstCaseUsage {
-    WorstCaseUsage { prompt: asked.text_tokens().saturating_add(asked.attached.tokens), ..WorstCaseUsage::exactly(0) }
+fn estimate_realtime(request: &RequestView<'_>) -> WorstCaseUsage {
+    WorstCaseUsage {
+        prompt: request.text_tokens().saturating_add(request.attached.tokens),
+        ..WorstCaseUsage::exactly(0)
+    }
 }
 
 /// Returns the worst-case usage of a rerank request, in which the query is processed with each document.
 ///
 /// Cohere bills one search unit per 100 documents, and counts every 500 tokens of a long document as one document.
-fn estimate_rerank(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let query: u64 = asked.tokens_per_text("query").iter().sum();
-    let pairs: Vec<u64> = asked.tokens_per_text("documents").iter().map(|document| query + document).collect();
+fn estimate_rerank(request: &RequestView<'_>) -> WorstCaseUsage {
+    let query: u64 = request.tokens_per_text("query").iter().sum();
+    let pairs: Vec<u64> = request.tokens_per_text("documents").iter().map(|document| query + document).collect();
     let searches = pairs.iter().map(|pair| pair.div_ceil(500)).sum::<u64>().div_ceil(100).max(1);
     WorstCaseUsage { amount: searches, prompt: pairs.iter().sum(), ..WorstCaseUsage::exactly(1) }
 }
 
 /// Returns the worst-case usage of a score request. A single left-hand text is paired with every right-hand text, and
 /// multiple left-hand texts are paired one to one.
-fn estimate_score(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let side = |names: &[&str]| names.iter().flat_map(|name| asked.tokens_per_text(name)).collect::<Vec<u64>>();
+fn estimate_score(request: &RequestView<'_>) -> WorstCaseUsage {
+    let side = |names: &[&str]| names.iter().flat_map(|name| request.tokens_per_text(name)).collect::<Vec<u64>>();
     let left = side(&["text_1", "queries", "data_1"]);
     let right = side(&["text_2", "documents", "items", "data_2"]);
     let times = if left.len() == 1 { right.len() as u64 } else { 1 };
@@ -227,8 +234,8 @@ fn estimate_score(asked: &RequestView<'_>) -> WorstCaseUsage {
 }
 
 /// Returns the worst-case usage of an OCR request. Mistral accepts documents of up to 1,000 pages.
-fn estimate_ocr(asked: &RequestView<'_>) -> WorstCaseUsage {
-    let is_picture = asked.value("document").is_some_and(|document| document["type"] == "image_url");
-    let amount = if is_picture { 1 } else { asked.length("pages").filter(|pages| *pages > 0).unwrap_or(1_000) };
-    WorstCaseUsage { amount, sure: is_picture.then_some(1), ..WorstCaseUsage::exactly(0) }
+fn estimate_ocr(request: &RequestView<'_>) -> WorstCaseUsage {
+    let is_image = request.value("document").is_some_and(|document| document["type"] == "image_url");
+    let amount = if is_image { 1 } else { request.length("pages").filter(|pages| *pages > 0).unwrap_or(1_000) };
+    WorstCaseUsage { amount, sure: is_image.then_some(1), ..WorstCaseUsage::exactly(0) }
 }

@@ -128,15 +128,15 @@ pub struct UsageEstimate {
 
 impl UsageEstimate {
     /// Estimates the usage of a request whose outline has already been parsed.
-    pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attached: Attachments) -> Self {
+    pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attachments: Attachments) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
-        let asked = RequestView { kind, members, tokenizer, attached };
-        let WorstCaseUsage { amount, sure, prompt, media_prompt, completion } = (kind.worst)(&asked);
+        let request = RequestView { kind, members, tokenizer, attached: attachments };
+        let WorstCaseUsage { amount, sure, prompt, media_prompt, completion } = (kind.worst)(&request);
         let mut worst = Usage {
             prompt: prompt.saturating_add(media_prompt),
             completion,
             units: units(kind.unit, amount),
-            image_options: if kind.unit == Unit::Image { asked.image_options() } else { ImageOptions::default() },
+            image_options: if kind.unit == Unit::Image { request.image_options() } else { ImageOptions::default() },
             basis: UsageBasis::Counted,
             ..Usage::default()
         };
@@ -154,31 +154,31 @@ impl UsageEstimate {
     ///
     /// Unreported quantities fall back to the worst case. `by_tokens` and `by_unit` specify what the price depends on,
     /// and the result is marked as an estimate only where an unreported quantity affects the price.
-    pub fn final_usage(&self, told: &ReportedUsage, by_tokens: bool, by_unit: bool) -> Usage {
-        if told.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
+    pub fn final_usage(&self, reported: &ReportedUsage, by_tokens: bool, by_unit: bool) -> Usage {
+        if reported.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
             return Usage { basis: UsageBasis::Implausible, ..self.worst.clone() };
         }
-        let tokens = match told.tokens.clone() {
+        let tokens = match reported.tokens.clone() {
             _ if self.kind.gives == OutputKind::Lookup => Usage::default(),
-            Some(mut told) => {
-                let completion = u32::try_from(told.completion).unwrap_or(u32::MAX);
-                let media = self.kind.media_tokens_mut(&mut told);
+            Some(mut reported) => {
+                let completion = u32::try_from(reported.completion).unwrap_or(u32::MAX);
+                let media = self.kind.media_tokens_mut(&mut reported);
                 if writes_media(self.kind) && media.output == 0 {
                     media.output = completion;
                 }
-                told
+                reported
             }
             None if by_tokens => self.worst.clone(),
             None => Usage { prompt: self.text_tokens(), ..Usage::default() },
         };
         let image_options = match self.kind.unit {
-            Unit::Image => self.worst.image_options.with_reported(told.image_options),
+            Unit::Image => self.worst.image_options.with_reported(reported.image_options),
             _ => ImageOptions::default(),
         };
         let tokens = Usage { image_options, ..tokens.clamp_to_plausible(self.worst.prompt, self.worst.total()) };
-        match told.amount.or(self.sure) {
+        match reported.amount.or(self.sure) {
             Some(amount) => Usage { units: units(self.kind.unit, amount), ..tokens },
-            None if by_unit || told.tokens.is_none() => {
+            None if by_unit || reported.tokens.is_none() => {
                 Usage { units: self.worst.units, basis: UsageBasis::Counted, ..tokens }
             }
             None => tokens,

@@ -75,8 +75,8 @@ fn parse_content(
         return Ok(());
     }
     let mut fields = one.proto_fields()?;
-    let said = fields.text("role")?;
-    let role = match (role, said.as_deref()) {
+    let role_name = fields.text("role")?;
+    let role = match (role, role_name.as_deref()) {
         (Some(role), _) => role,
         (None, None | Some("user" | "function" | "tool")) => Role::User,
         (None, Some("model")) => Role::Assistant,
@@ -249,13 +249,13 @@ fn parse_generation_config(request: &mut Request, mut config: Fields<'_>) -> Res
     if let Some(thinking) = config.proto_object("thinkingConfig")? {
         request.reasoning = Some(self::parse_thinking(thinking)?);
     }
-    for (name, usual) in [
+    for (name, default) in [
         ("candidateCount", "1"),
         ("responseModalities", r#"["TEXT"]"#),
         ("responseLogprobs", "false"),
         ("logprobs", "0"),
     ] {
-        config.reject_unless(name, usual)?;
+        config.reject_unless(name, default)?;
     }
     config.omit_rest();
     Ok(())
@@ -264,7 +264,7 @@ fn parse_generation_config(request: &mut Request, mut config: Fields<'_>) -> Res
 fn parse_thinking(mut config: Fields<'_>) -> Result<Reasoning, Error> {
     let is_shown = config.flag("includeThoughts")?;
     let level = config.text("thinkingLevel")?.filter(|word| word != "THINKING_LEVEL_UNSPECIFIED");
-    let how = match (config.integer("thinkingBudget")?, level) {
+    let thinking = match (config.integer("thinkingBudget")?, level) {
         (Some(0), _) => Thinking::Off,
         (Some(tokens), _) => u64::try_from(tokens).map_or(Thinking::Free, Thinking::Budget),
         (None, Some(word)) => {
@@ -274,5 +274,5 @@ fn parse_thinking(mut config: Fields<'_>) -> Result<Reasoning, Error> {
         (None, None) => Thinking::Free,
     };
     config.omit_rest();
-    Ok(Reasoning { how, is_shown })
+    Ok(Reasoning { how: thinking, is_shown })
 }

@@ -127,9 +127,9 @@ impl Writer {
     }
 
     fn end_call(&mut self, out: &mut Vec<u8>) {
-        if let Some(mut said) = self.call.take() {
-            attach_reasoning(&mut said, &mut self.reasoning);
-            self.write_parts(out, |parts| parts.object(|o| write_part(o, &said)));
+        if let Some(mut block_content) = self.call.take() {
+            attach_reasoning(&mut block_content, &mut self.reasoning);
+            self.write_parts(out, |parts| parts.object(|o| write_part(o, &block_content)));
         }
     }
 
@@ -154,13 +154,13 @@ fn attach_reasoning(call: &mut BlockContent, reasoning: &mut String) {
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
-    let mut blocks = answer.blocks.clone();
+pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+    let mut blocks = response.blocks.clone();
     let mut reasoning = String::new();
-    for said in &mut blocks {
-        match said.block {
-            Block::Thinking if said.signature.is_none() => reasoning.push_str(&said.text),
-            Block::Tool { .. } => attach_reasoning(said, &mut reasoning),
+    for block_content in &mut blocks {
+        match block_content.block {
+            Block::Thinking if block_content.signature.is_none() => reasoning.push_str(&block_content.text),
+            Block::Tool { .. } => attach_reasoning(block_content, &mut reasoning),
             _ => {}
         }
     }
@@ -170,23 +170,24 @@ pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) ->
             candidates.object(|o| {
                 o.object("content", |o| {
                     o.array("parts", |parts| {
-                        let said = blocks.iter().filter(|said| !matches!(said.block, Block::Redacted(_)));
-                        said.for_each(|said| parts.object(|o| write_part(o, said)));
+                        let block_content =
+                            blocks.iter().filter(|block_content| !matches!(block_content.block, Block::Redacted(_)));
+                        block_content.for_each(|block_content| parts.object(|o| write_part(o, block_content)));
                     });
                     o.text("role", "model");
                 });
-                o.text("finishReason", finish_reason(answer.stop.as_ref())).integer("index", 0);
+                o.text("finishReason", finish_reason(response.stop.as_ref())).integer("index", 0);
             });
         });
-        write_metadata(o, meta, answer.usage.as_ref());
+        write_metadata(o, meta, response.usage.as_ref());
     });
     out
 }
 
-fn write_part(o: &mut Object<'_>, said: &BlockContent) {
-    match &said.block {
+fn write_part(o: &mut Object<'_>, block_content: &BlockContent) {
+    match &block_content.block {
         Block::Tool { id, name } => {
-            let args = arguments(&said.text);
+            let args = arguments(&block_content.text);
             let is_object =
                 args.trim_start().starts_with('{') && serde_json::from_str::<serde::de::IgnoredAny>(args).is_ok();
             o.object("functionCall", |o| {
@@ -199,9 +200,9 @@ fn write_part(o: &mut Object<'_>, said: &BlockContent) {
                 };
             });
         }
-        block => write_text_part(o, &said.text, *block == Block::Thinking),
+        block => write_text_part(o, &block_content.text, *block == Block::Thinking),
     }
-    if let Some(signature) = &said.signature {
+    if let Some(signature) = &block_content.signature {
         o.text("thoughtSignature", signature);
     }
 }

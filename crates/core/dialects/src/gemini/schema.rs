@@ -30,8 +30,8 @@ impl fmt::Display for Path<'_> {
 }
 
 impl Path<'_> {
-    fn type_error(&self, what: &str) -> Error {
-        type_error(&self.to_string(), what)
+    fn type_error(&self, expected: &str) -> Error {
+        type_error(&self.to_string(), expected)
     }
 }
 

@@ -32,9 +32,9 @@ pub(crate) fn write_request(request: &Request, changes: RequestChanges<'_>) -> R
             o.object("systemInstruction", |o| written = write_parts(o, &called, &system));
             written?;
         }
-        o.try_array("contents", request.dialogue(), |contents, (role, said)| {
+        o.try_array("contents", request.dialogue(), |contents, (role, parts)| {
             contents.object_if(|o| {
-                write_parts(o.text("role", if role == Role::User { "user" } else { "model" }), &called, &said)
+                write_parts(o.text("role", if role == Role::User { "user" } else { "model" }), &called, &parts)
             })
         })?;
         write_tools(o, request);
@@ -77,8 +77,8 @@ fn write_generation_config(o: &mut Object<'_>, request: &Request, changes: Reque
         o.object("thinkingConfig", |o| {
             let model = changes.profile.model;
             match reasoning.how {
-                how if model.thinking == ThinkingStyle::Effort => {
-                    if let Some(word) = model.effort(how) {
+                thinking if model.thinking == ThinkingStyle::Effort => {
+                    if let Some(word) = model.effort(thinking) {
                         o.text("thinkingLevel", &word.to_ascii_uppercase());
                     }
                 }

@@ -209,9 +209,9 @@ impl<'a> Cursor<'a> {
 
     /// Consumes the next byte if it is one of `bytes`, and returns whether it was.
     fn skip(&mut self, bytes: &[u8]) -> bool {
-        let is_there = self.rest().first().is_some_and(|byte| bytes.contains(byte));
-        self.at += usize::from(is_there);
-        is_there
+        let is_match = self.rest().first().is_some_and(|byte| bytes.contains(byte));
+        self.at += usize::from(is_match);
+        is_match
     }
 
     pub(super) fn rest(&self) -> &'a [u8] {

@@ -8,41 +8,41 @@ use crate::tokens::TokenSource;
 
 /// Parses an event with the usual structure. For any other event, returns `None` and records nothing, so that the
 /// caller can parse it field by field instead.
-pub(super) fn read<'a>(text: &'a str, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
-    let mark = seen.written.checkpoint(text.len())?;
-    let was_finished = seen.finished;
+pub(super) fn read<'a>(text: &'a str, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mark = summary.written.checkpoint(text.len())?;
+    let was_finished = summary.finished;
     let mut cursor = Cursor::new(text);
-    let said = parse_event(&mut cursor, seen).and_then(|said| cursor.end().map(|()| said));
-    if said.is_none() {
-        seen.written.roll_back(&mark);
-        seen.finished = was_finished;
+    let fields = parse_event(&mut cursor, summary).and_then(|fields| cursor.end().map(|()| fields));
+    if fields.is_none() {
+        summary.written.roll_back(&mark);
+        summary.finished = was_finished;
     }
-    said
+    fields
 }
 
-fn parse_event<'a>(cursor: &mut Cursor<'a>, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
-    let mut said = EventFields::default();
+fn parse_event<'a>(cursor: &mut Cursor<'a>, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mut fields = EventFields::default();
     cursor.object(|cursor, name| {
         match ResponseField::from_name(&name.decode()?) {
             Some(ResponseField::Choices) => {
-                said.has_no_choice = true;
+                fields.has_no_choice = true;
                 cursor.array(|cursor| {
-                    said.has_no_choice = false;
-                    parse_choice(cursor, seen)
+                    fields.has_no_choice = false;
+                    parse_choice(cursor, summary)
                 })?;
             }
-            Some(field) => said.record(field, cursor.value()?),
+            Some(field) => fields.record(field, cursor.value()?),
             None => {
                 cursor.value()?;
             }
         }
         Some(())
     })?;
-    Some(said)
+    Some(fields)
 }
 
-fn parse_choice(cursor: &mut Cursor<'_>, seen: &mut ResponseSummary) -> Option<()> {
-    let ResponseSummary { finished, written, .. } = seen;
+fn parse_choice(cursor: &mut Cursor<'_>, summary: &mut ResponseSummary) -> Option<()> {
+    let ResponseSummary { finished, written, .. } = summary;
     cursor.object(|cursor, name| {
         match ChoiceField::from_name(&name.decode()?) {
             Some(ChoiceField::Written) => json::visit_value(cursor, DEPTH_MAX, &mut |piece| {

@@ -40,7 +40,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     request.reasoning = top.text("reasoning_effort")?.map(|word| parse_reasoning(&top, &word)).transpose()?;
     request.user = top.text("user")?;
     // Reject fields whose effect the client depends on, and fields that exist for safety.
-    for (name, usual) in [
+    for (name, default) in [
         ("n", "1"),
         ("logprobs", "false"),
         ("top_logprobs", "0"),
@@ -49,7 +49,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         ("functions", "[]"),
         ("moderation", "{}"),
     ] {
-        top.reject_unless(name, usual)?;
+        top.reject_unless(name, default)?;
     }
     request.verbosity = top.text("verbosity")?;
     request.left_out.extend(top.into_omitted());
@@ -68,11 +68,11 @@ fn parse_sampling(top: &mut Fields<'_>) -> Result<Sampling, Error> {
 }
 
 fn parse_reasoning(top: &Fields<'_>, word: &str) -> Result<Reasoning, Error> {
-    let how = match word {
+    let thinking = match word {
         "none" => Thinking::Off,
         word => Thinking::Effort(Effort::parse(word).ok_or_else(|| top.unsupported_error("reasoning_effort"))?),
     };
-    Ok(Reasoning { how, is_shown: None })
+    Ok(Reasoning { how: thinking, is_shown: None })
 }
 
 fn parse_message(request: &mut Request, message: &JsonNode<'_>) -> Result<(), Error> {

@@ -165,30 +165,30 @@ pub(crate) fn write_signature(o: &mut Object<'_>, signature: &str) {
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
     let mut out = Vec::new();
     object(&mut out, |o| {
         o.text("id", &format!("chatcmpl-{}", meta.id)).text("object", "chat.completion");
         o.integer("created", meta.created_s).text("model", &meta.model);
         o.array("choices", |choices| {
             choices.object(|o| {
-                o.integer("index", 0).object("message", |o| write_message(o, answer)).null("logprobs");
-                o.text("finish_reason", finish_reason(answer.stop.as_ref(), answer.has_tools()));
+                o.integer("index", 0).object("message", |o| write_message(o, response)).null("logprobs");
+                o.text("finish_reason", finish_reason(response.stop.as_ref(), response.has_tools()));
             });
         });
-        if let Some(usage) = &answer.usage {
+        if let Some(usage) = &response.usage {
             o.object("usage", |o| write_usage(o, usage));
         }
     });
     out
 }
 
-fn write_message(o: &mut Object<'_>, answer: &ModelResponse) {
-    let text = answer.texts(|block| *block == Block::Text);
-    let refusal = answer.texts(|block| *block == Block::Refusal);
-    let reasoning = answer.texts(|block| *block == Block::Thinking);
+fn write_message(o: &mut Object<'_>, response: &ModelResponse) {
+    let text = response.texts(|block| *block == Block::Text);
+    let refusal = response.texts(|block| *block == Block::Refusal);
+    let reasoning = response.texts(|block| *block == Block::Thinking);
     o.text("role", "assistant");
-    if text.is_empty() && (answer.has_tools() || !refusal.is_empty()) {
+    if text.is_empty() && (response.has_tools() || !refusal.is_empty()) {
         o.null("content");
     } else {
         o.text("content", &text);
@@ -201,26 +201,26 @@ fn write_message(o: &mut Object<'_>, answer: &ModelResponse) {
     if !reasoning.is_empty() {
         o.text("reasoning_content", &reasoning);
     }
-    let mut thinking = answer.blocks.iter().filter(|said| said.block == Block::Thinking);
-    if let Some(signature) = thinking.find_map(|said| said.signature.as_ref()) {
+    let mut thinking = response.blocks.iter().filter(|block_content| block_content.block == Block::Thinking);
+    if let Some(signature) = thinking.find_map(|block_content| block_content.signature.as_ref()) {
         o.text("reasoning_signature", signature);
     }
-    if answer.has_tools() {
+    if response.has_tools() {
         o.array("tool_calls", |calls| {
-            for said in &answer.blocks {
-                if let Block::Tool { id, name } = &said.block {
-                    calls.object(|o| write_call(o, id, name, said));
+            for block_content in &response.blocks {
+                if let Block::Tool { id, name } = &block_content.block {
+                    calls.object(|o| write_call(o, id, name, block_content));
                 }
             }
         });
     }
 }
 
-fn write_call(o: &mut Object<'_>, id: &str, name: &str, said: &BlockContent) {
+fn write_call(o: &mut Object<'_>, id: &str, name: &str, block_content: &BlockContent) {
     o.text("id", id).text("type", "function").object("function", |o| {
-        o.text("name", name).text("arguments", said.arguments());
+        o.text("name", name).text("arguments", block_content.arguments());
     });
-    if let Some(signature) = &said.signature {
+    if let Some(signature) = &block_content.signature {
         write_signature(o, signature);
     }
 }

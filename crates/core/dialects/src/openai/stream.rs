@@ -256,8 +256,8 @@ impl Reader {
         let name = function.name.filter(|name| !name.is_empty());
         let known = self.calls.iter().rposition(|call| call.index == index);
         let is_same = |call: &Call| id.as_ref().map_or(!call.arguments.is_complete(), |id| *id == call.id);
-        let goes_on = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
-        let at = match (goes_on, name) {
+        let continued_call = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
+        let at = match (continued_call, name) {
             (Some(at), _) if self.lanes.contains(at as u64) => at,
             // Ignore chunks that arrive after the call has ended.
             (Some(_), None) => return Ok(()),
@@ -333,13 +333,16 @@ pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     }
     let ErrorEnvelope { error } = serde_json::from_str(body).unwrap_or_default();
     // Some upstreams put the HTTP status in `code`.
-    let said = error.code.as_ref().and_then(serde_json::Value::as_u64).and_then(|code| u16::try_from(code).ok());
+    let embedded_status =
+        error.code.as_ref().and_then(serde_json::Value::as_u64).and_then(|code| u16::try_from(code).ok());
     let code = match error.code {
         Some(serde_json::Value::String(code)) => Some(code),
         _ => error.r#type,
     };
     let status = match (status, code.as_deref()) {
-        (0, _) if said.is_some_and(|said| (400..600).contains(&said)) => said.unwrap_or(500),
+        (0, _) if embedded_status.is_some_and(|embedded_status| (400..600).contains(&embedded_status)) => {
+            embedded_status.unwrap_or(500)
+        }
         (0, Some("rate_limit_exceeded" | "insufficient_quota")) => 429,
         (0, Some("overloaded")) => 503,
         (0, _) => 500,

@@ -64,71 +64,76 @@ impl<'a> EventFields<'a> {
     }
 }
 
-/// Records a non-streaming response in `seen`. Returns whether the body is a JSON object.
-pub fn read(body: &[u8], seen: &mut ResponseSummary) -> bool {
+/// Records a non-streaming response in `summary`. Returns whether the body is a JSON object.
+pub fn read(body: &[u8], summary: &mut ResponseSummary) -> bool {
     let members = from_utf8(body).ok().and_then(|text| json::members::<ResponseField>(text).ok());
     let Some(members) = members else { return false };
     let last = |field| members.iter().rfind(|member| member.field == field).map(|member| member.raw);
-    last(ResponseField::ServiceTier).into_iter().for_each(|raw| record_tier(raw, &mut seen.extras));
-    record_citations(body, &mut seen.extras);
-    seen.usage = last(ResponseField::Usage).and_then(parse_usage).map(|usage| seen.extras.with_tokens(usage));
-    if seen.usage.is_none() {
+    last(ResponseField::ServiceTier).into_iter().for_each(|raw| record_tier(raw, &mut summary.extras));
+    record_citations(body, &mut summary.extras);
+    summary.usage = last(ResponseField::Usage).and_then(parse_usage).map(|usage| summary.extras.with_tokens(usage));
+    if summary.usage.is_none() {
         let choices = members.iter().filter(|member| member.field == ResponseField::Choices);
-        choices.for_each(|member| read_choices(member.raw, seen));
+        choices.for_each(|member| read_choices(member.raw, summary));
     }
     true
 }
 
-/// Records one stream event in `seen` and returns which part of the event to forward to the client. `injected`
+/// Records one stream event in `summary` and returns which part of the event to forward to the client. `injected`
 /// indicates that only the gateway, and not the client, requested usage.
-pub fn read_event(data: &[u8], injected: bool, seen: &mut ResponseSummary) -> EventAction {
+pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) -> EventAction {
     if data == b"[DONE]" {
-        seen.done = true;
+        summary.done = true;
         return EventAction::All;
     }
     let Ok(text) = from_utf8(data) else { return EventAction::All };
-    let Some(said) = event::read(text, seen).or_else(|| parse_by_field(text, seen)) else { return EventAction::All };
-    record_citations(data, &mut seen.extras);
+    let Some(fields) = event::read(text, summary).or_else(|| parse_by_field(text, summary)) else {
+        return EventAction::All;
+    };
+    record_citations(data, &mut summary.extras);
     if has_audio(data) {
-        seen.audio_bytes += data.len() as u64;
+        summary.audio_bytes += data.len() as u64;
     }
-    said.service_tier.into_iter().for_each(|raw| record_tier(raw, &mut seen.extras));
-    seen.usage =
-        said.usage.and_then(parse_usage).map(|usage| seen.extras.with_tokens(usage)).or_else(|| seen.usage.take());
-    match said.null_usage {
+    fields.service_tier.into_iter().for_each(|raw| record_tier(raw, &mut summary.extras));
+    summary.usage = fields
+        .usage
+        .and_then(parse_usage)
+        .map(|usage| summary.extras.with_tokens(usage))
+        .or_else(|| summary.usage.take());
+    match fields.null_usage {
         Some(raw) if injected => {
             removal_range(data, range_in(text, raw)).map_or(EventAction::All, EventAction::Without)
         }
-        None if injected && said.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Nothing,
+        None if injected && fields.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Nothing,
         _ => EventAction::All,
     }
 }
 
 /// Parses an event field by field, so that one malformed field does not hide the others.
-pub(super) fn parse_by_field<'a>(text: &'a str, seen: &mut ResponseSummary) -> Option<EventFields<'a>> {
-    let mut said = EventFields::default();
+pub(super) fn parse_by_field<'a>(text: &'a str, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
+    let mut fields = EventFields::default();
     for member in json::members::<ResponseField>(text).ok()? {
-        said.record(member.field, member.raw);
+        fields.record(member.field, member.raw);
         if member.field == ResponseField::Choices {
-            read_choices(member.raw, seen);
+            read_choices(member.raw, summary);
         }
     }
-    Some(said)
+    Some(fields)
 }
 
 fn is_empty_array(raw: &str) -> bool {
     raw.starts_with('[') && raw[1..].trim_start().starts_with(']')
 }
 
-fn read_choices(raw: &str, seen: &mut ResponseSummary) {
+fn read_choices(raw: &str, summary: &mut ResponseSummary) {
     let Ok(choices) = serde_json::from_str::<Vec<&serde_json::value::RawValue>>(raw) else { return };
     for choice in choices {
         for member in json::members::<ChoiceField>(choice.get()).unwrap_or_default() {
             match member.field {
-                ChoiceField::FinishReason => seen.finished |= member.raw != "null",
+                ChoiceField::FinishReason => summary.finished |= member.raw != "null",
                 ChoiceField::Written => json::visit_texts(member.raw, &mut |piece| {
                     if piece != TokenSource::Message {
-                        seen.written.add_buffered(piece);
+                        summary.written.add_buffered(piece);
                     }
                 }),
             }

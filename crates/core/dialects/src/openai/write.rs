@@ -21,10 +21,10 @@ pub(crate) fn write_request(
     head: &RequestParams,
     changes: RequestChanges<'_>,
 ) -> Result<Vec<u8>, Error> {
-    let thoughts_go_back = changes.profile.model.thoughts_go_back;
+    let resends_reasoning = changes.profile.model.thoughts_go_back;
     json_writer::build_request(request.bytes, |o| {
         o.text("model", changes.model);
-        o.try_array("messages", &request.turns, |messages, turn| write_turn(messages, turn, thoughts_go_back))?;
+        o.try_array("messages", &request.turns, |messages, turn| write_turn(messages, turn, resends_reasoning))?;
         if let Some(cap) = changes.output_max {
             o.integer(changes.output_field, cap);
         }
@@ -134,7 +134,7 @@ fn write_format(o: &mut Object<'_>, format: &Format) {
     }
 }
 
-fn write_turn(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) -> Result<(), Error> {
+fn write_turn(messages: &mut Array<'_>, turn: &Turn, resends_reasoning: bool) -> Result<(), Error> {
     match turn.role {
         Role::System => write_message(messages, "system", &turn.parts.iter().collect::<Vec<_>>()),
         Role::User => {
@@ -147,7 +147,7 @@ fn write_turn(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) -> 
             let rest: Vec<&Part> = turn.parts.iter().filter(|part| !matches!(part, Part::ToolResult { .. })).collect();
             if rest.is_empty() { Ok(()) } else { write_message(messages, "user", &rest) }
         }
-        Role::Assistant => write_assistant(messages, &turn.parts, thoughts_go_back),
+        Role::Assistant => write_assistant(messages, &turn.parts, resends_reasoning),
     }
 }
 
@@ -165,7 +165,7 @@ fn write_message(messages: &mut Array<'_>, role: &str, parts: &[&Part]) -> Resul
     messages.try_object(|o| write_content(o.text("role", role), parts))
 }
 
-fn write_assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -> Result<(), Error> {
+fn write_assistant(messages: &mut Array<'_>, parts: &[Part], resends_reasoning: bool) -> Result<(), Error> {
     let texts: Vec<&Part> = parts.iter().filter(|part| matches!(part, Part::Text(_))).collect();
     if parts.iter().any(|part| matches!(part, Part::Media(_) | Part::ToolResult { .. })) {
         return Err(unsupported_error("messages.content"));
@@ -185,7 +185,7 @@ fn write_assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: b
         } else {
             write_content(o, &texts)?;
         }
-        if thoughts_go_back {
+        if resends_reasoning {
             let reasoning =
                 parts.iter().filter_map(|p| if let Part::Thinking { text, .. } = p { Some(&**text) } else { None });
             let reasoning = reasoning.collect::<Vec<_>>().join("\n\n");

@@ -73,7 +73,7 @@ pub fn response_id(id: &str) -> Option<String> {
 /// Returns an error if the body or its `input` is malformed, or if the referenced items make the request exceed
 /// `bytes_max`.
 pub fn resolve_references(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize) -> Result<String, Error> {
-    let mut room = bytes_max.saturating_sub(body.len());
+    let mut remaining_bytes = bytes_max.saturating_sub(body.len());
     let Members(members) = serde_json::from_str(text(body)?).map_err(|cause| crate::invalid_json_error(&cause))?;
     let mut failed = None;
     let written = object_text(|o| {
@@ -89,11 +89,11 @@ pub fn resolve_references(body: &[u8], known: &BTreeMap<String, String>, bytes_m
             o.array("input", |array| {
                 for item in &input {
                     let item_known = id(item.raw).filter(|_| is_reference(item)).and_then(|id| known.get(&id));
-                    let Some(left) = room.checked_sub(item_known.map_or(0, String::len)) else {
+                    let Some(left) = remaining_bytes.checked_sub(item_known.map_or(0, String::len)) else {
                         failed = Some(too_many_references(bytes_max));
                         break;
                     };
-                    room = left;
+                    remaining_bytes = left;
                     array.raw(item_known.map_or(item.raw, String::as_str));
                 }
             });
@@ -119,8 +119,8 @@ pub fn from_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
 
 fn normalize_item(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
     let Members(members) = serde_json::from_str(raw).map_err(|_| type_error(at, "an object"))?;
-    let of = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
-    let kind = of("type").unwrap_or("\"message\"");
+    let field = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
+    let kind = field("type").unwrap_or("\"message\"");
     // OpenAI accepts an item only if its ID has the prefix that OpenAI uses for that type.
     let start = match kind {
         "\"message\"" => "msg",
@@ -129,11 +129,11 @@ fn normalize_item(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
         "\"reasoning\"" => "rs",
         _ => "item",
     };
-    let id = of("id").filter(|raw| *raw != "null").map_or_else(|| format!("\"{start}_{seed}\""), str::to_owned);
-    let role = of("role").unwrap_or_default();
+    let id = field("id").filter(|raw| *raw != "null").map_or_else(|| format!("\"{start}_{seed}\""), str::to_owned);
+    let role = field("role").unwrap_or_default();
     Ok(object_text(|o| {
         o.raw("id", &id).raw("type", kind);
-        if of("status").is_none() && !kind.contains("reference") {
+        if field("status").is_none() && !kind.contains("reference") {
             o.text("status", "completed");
         }
         for (name, raw) in members.iter().filter(|(name, _)| name != "id" && name != "type") {

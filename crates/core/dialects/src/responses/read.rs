@@ -85,7 +85,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     request.reasoning = top.object("reasoning")?.map(parse_reasoning).transpose()?;
     request.user = top.text("user")?;
     // Reject fields that the client depends on, that exist for safety, or that control where data is stored.
-    for (name, usual) in [
+    for (name, default) in [
         ("background", "false"),
         ("top_logprobs", "0"),
         ("conversation", "{}"),
@@ -93,7 +93,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         ("moderation", "{}"),
         ("storage_routing", "{}"),
     ] {
-        top.reject_unless(name, usual)?;
+        top.reject_unless(name, default)?;
     }
     request.left_out.extend(top.into_omitted());
     Ok(request)
@@ -127,8 +127,10 @@ fn parse_tool(
                 let mut tool = parse_function(&mut inner)?;
                 inner.omit_rest();
                 tool.name = qualified_name(Some(&name), tool.name);
-                tool.description =
-                    join_paragraphs([about.clone(), tool.description.map(|own| own.decode().into_owned())]);
+                tool.description = join_paragraphs([
+                    about.clone(),
+                    tool.description.map(|description| description.decode().into_owned()),
+                ]);
                 request.tools.push(tool);
             }
         }
@@ -344,7 +346,7 @@ fn parse_text_config(request: &mut Request, mut fields: Fields<'_>) -> Result<()
 }
 
 fn parse_reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
-    let how = match fields.text("effort")?.as_deref() {
+    let thinking = match fields.text("effort")?.as_deref() {
         None => Thinking::Free,
         Some("none") => Thinking::Off,
         Some(word) => Thinking::Effort(Effort::parse(word).ok_or_else(|| fields.unsupported_error("effort"))?),
@@ -354,5 +356,5 @@ fn parse_reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
     // `context` selects the earlier reasoning that OpenAI's own models see again.
     fields.ignore(&["context"]);
     fields.omit_rest();
-    Ok(Reasoning { how, is_shown })
+    Ok(Reasoning { how: thinking, is_shown })
 }

@@ -56,8 +56,8 @@ impl Writer {
             Event::Open(block) => self.open_item(block, out),
             Event::Delta(text) => self.write_delta(&text, out),
             Event::Signature(signature) => {
-                if let Some(said) = &mut self.open {
-                    said.signature = Some(signature);
+                if let Some(block_content) = &mut self.open {
+                    block_content.signature = Some(signature);
                 }
             }
             Event::Stop(stop) => self.stop = Some(stop),
@@ -95,7 +95,7 @@ impl Writer {
 
     /// Returns the number of buffered bytes. The final event repeats the entire response, so all output is buffered.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.items_bytes + self.open.as_ref().map_or(0, |said| said.text.len())
+        self.items_bytes + self.open.as_ref().map_or(0, |block_content| block_content.text.len())
     }
 
     fn start(&mut self, out: &mut Vec<u8>) {
@@ -110,58 +110,59 @@ impl Writer {
     fn open_item(&mut self, block: Block, out: &mut Vec<u8>) {
         self.start(out);
         self.close_item(ItemStatus::Whole, out);
-        let said = BlockContent { block, text: String::new(), signature: None };
-        let text = self.item_text(&said, ItemStatus::Begun);
+        let block_content = BlockContent { block, text: String::new(), signature: None };
+        let text = self.item_text(&block_content, ItemStatus::Begun);
         let index = self.index();
         self.send("response.output_item.added", |o| _ = o.integer("output_index", index).raw("item", &text), out);
-        if let Some(event) = part_event(&said.block, "added") {
-            self.send_part(event, &said.block, |o| _ = o.raw("part", &part_text(&said)), out);
+        if let Some(event) = part_event(&block_content.block, "added") {
+            self.send_part(event, &block_content.block, |o| _ = o.raw("part", &part_text(&block_content)), out);
         }
-        self.open = Some(said);
+        self.open = Some(block_content);
     }
 
     fn write_delta(&mut self, text: &str, out: &mut Vec<u8>) {
-        let Some(mut said) = self.open.take() else { return };
-        said.text.push_str(text);
-        if let Some((name, _)) = text_event(&said.block).filter(|_| !self.meta.is_custom(&said.block)) {
+        let Some(mut block_content) = self.open.take() else { return };
+        block_content.text.push_str(text);
+        if let Some((name, _)) = text_event(&block_content.block).filter(|_| !self.meta.is_custom(&block_content.block))
+        {
             let delta = |o: &mut Object<'_>| {
                 o.text("delta", text);
-                if said.block == Block::Text {
+                if block_content.block == Block::Text {
                     o.array("logprobs", |_| {});
                 }
             };
-            self.send_part(&format!("{name}.delta"), &said.block, delta, out);
+            self.send_part(&format!("{name}.delta"), &block_content.block, delta, out);
         }
-        self.open = Some(said);
+        self.open = Some(block_content);
     }
 
     /// Closes the open item.
     fn close_item(&mut self, progress: ItemStatus, out: &mut Vec<u8>) {
-        let Some(said) = self.open.take() else { return };
-        if self.meta.is_custom(&said.block) {
+        let Some(block_content) = self.open.take() else { return };
+        if self.meta.is_custom(&block_content.block) {
             // The text input is wrapped in JSON arguments, which can be parsed only when they are complete.
-            let input = custom_tool_input(&said);
+            let input = custom_tool_input(&block_content);
             let name = "response.custom_tool_call_input";
-            self.send_part(&format!("{name}.delta"), &said.block, |o| _ = o.text("delta", &input), out);
-            self.send_part(&format!("{name}.done"), &said.block, |o| _ = o.text("input", &input), out);
-        } else if let Some((name, member)) = text_event(&said.block) {
-            let is_call = matches!(said.block, Block::Tool { .. });
-            let text = if is_call { said.arguments() } else { &said.text };
+            self.send_part(&format!("{name}.delta"), &block_content.block, |o| _ = o.text("delta", &input), out);
+            self.send_part(&format!("{name}.done"), &block_content.block, |o| _ = o.text("input", &input), out);
+        } else if let Some((name, member)) = text_event(&block_content.block) {
+            let is_call = matches!(block_content.block, Block::Tool { .. });
+            let text = if is_call { block_content.arguments() } else { &block_content.text };
             let done = |o: &mut Object<'_>| {
                 o.text(member, text);
-                if said.block == Block::Text {
+                if block_content.block == Block::Text {
                     o.array("logprobs", |_| {});
                 }
             };
-            if is_call && said.text.is_empty() {
-                self.send_part(&format!("{name}.delta"), &said.block, |o| _ = o.text("delta", text), out);
+            if is_call && block_content.text.is_empty() {
+                self.send_part(&format!("{name}.delta"), &block_content.block, |o| _ = o.text("delta", text), out);
             }
-            self.send_part(&format!("{name}.done"), &said.block, done, out);
+            self.send_part(&format!("{name}.done"), &block_content.block, done, out);
         }
-        if let Some(event) = part_event(&said.block, "done") {
-            self.send_part(event, &said.block, |o| _ = o.raw("part", &part_text(&said)), out);
+        if let Some(event) = part_event(&block_content.block, "done") {
+            self.send_part(event, &block_content.block, |o| _ = o.raw("part", &part_text(&block_content)), out);
         }
-        let item = self.item_text(&said, progress);
+        let item = self.item_text(&block_content, progress);
         let index = self.index();
         self.send("response.output_item.done", |o| _ = o.integer("output_index", index).raw("item", &item), out);
         self.items_bytes += item.len();
@@ -172,8 +173,8 @@ impl Writer {
         self.items.len() as u64
     }
 
-    fn item_text(&self, said: &BlockContent, progress: ItemStatus) -> String {
-        object_text(|o| write_item(o, said, &self.meta, self.index(), progress))
+    fn item_text(&self, block_content: &BlockContent, progress: ItemStatus) -> String {
+        object_text(|o| write_item(o, block_content, &self.meta, self.index(), progress))
     }
 
     fn send_part(&mut self, event: &str, block: &Block, more: impl FnOnce(&mut Object<'_>), out: &mut Vec<u8>) {
@@ -271,18 +272,18 @@ fn write_outcome(o: &mut Object<'_>, status: Status) {
 }
 
 /// Serializes a non-streaming response.
-pub(crate) fn serialize_response(answer: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
-    let status = Status::from_stop(answer.stop.as_ref());
-    let last = answer.blocks.len().saturating_sub(1);
-    let items = answer.blocks.iter().enumerate().map(|(index, said)| {
+pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) -> Vec<u8> {
+    let status = Status::from_stop(response.stop.as_ref());
+    let last = response.blocks.len().saturating_sub(1);
+    let items = response.blocks.iter().enumerate().map(|(index, block_content)| {
         let is_cut = status != Status::Completed && index == last;
         object_text(|o| {
-            write_item(o, said, meta, index as u64, if is_cut { ItemStatus::Cut } else { ItemStatus::Whole })
+            write_item(o, block_content, meta, index as u64, if is_cut { ItemStatus::Cut } else { ItemStatus::Whole })
         })
     });
     let items: Vec<String> = items.collect();
     object_text(|o| {
-        write_response(o, meta, status.as_str(), |o| write_outcome(o, status), &items, answer.usage.as_ref())
+        write_response(o, meta, status.as_str(), |o| write_outcome(o, status), &items, response.usage.as_ref())
     })
     .into_bytes()
 }
@@ -328,8 +329,9 @@ const ECHOED_FIELDS: [(&str, &str); 13] = [
 /// Returns the request fields that the response echoes, as names and JSON values.
 pub fn echoed_fields(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<(&'static str, String)> {
     let Members(members) = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
-    let said = |name: &str| members.iter().rfind(|(other, raw)| other == name && *raw != "null").map(|(_, raw)| *raw);
-    let echo = ECHOED_FIELDS.iter().map(|(name, usual)| (*name, said(name).unwrap_or(usual).to_owned()));
+    let field_value =
+        |name: &str| members.iter().rfind(|(other, raw)| other == name && *raw != "null").map(|(_, raw)| *raw);
+    let echo = ECHOED_FIELDS.iter().map(|(name, default)| (*name, field_value(name).unwrap_or(default).to_owned()));
     let previous = previous.map_or_else(|| "null".to_owned(), crate::json_writer::quoted);
     echo.chain([("previous_response_id", previous), ("store", is_kept.to_string())]).collect()
 }
@@ -346,7 +348,7 @@ pub fn tool_names(body: &[u8]) -> (Vec<String>, Vec<String>) {
         r#type: String,
         name: Option<String>,
     }
-    let tools = serde_json::from_slice(body).map_or_else(|_| Vec::new(), |asked: ToolsField| asked.tools);
+    let tools = serde_json::from_slice(body).map_or_else(|_| Vec::new(), |request: ToolsField| request.tools);
     let of =
         |kind: &str| tools.iter().filter(|tool| tool.r#type == kind).filter_map(|tool| tool.name.clone()).collect();
     (of("namespace"), of("custom"))
@@ -361,14 +363,14 @@ fn item_id(block: &Block, id: &str, index: u64) -> String {
     format!("{kind}_{id}_{index}")
 }
 
-fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, index: u64, progress: ItemStatus) {
-    o.text("id", &item_id(&said.block, &meta.id, index));
-    match &said.block {
+fn write_item(o: &mut Object<'_>, block_content: &BlockContent, meta: &ResponseMeta, index: u64, progress: ItemStatus) {
+    o.text("id", &item_id(&block_content.block, &meta.id, index));
+    match &block_content.block {
         Block::Text | Block::Refusal => {
             o.text("type", "message").text("status", progress.as_str()).text("role", "assistant");
             o.array("content", |content| {
                 if progress != ItemStatus::Begun {
-                    content.raw(&part_text(said));
+                    content.raw(&part_text(block_content));
                 }
             });
         }
@@ -376,10 +378,10 @@ fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, inde
             o.text("type", "reasoning").text("status", progress.as_str());
             o.array("summary", |summary| {
                 if progress != ItemStatus::Begun {
-                    summary.raw(&part_text(said));
+                    summary.raw(&part_text(block_content));
                 }
             });
-            if let Some(signature) = &said.signature {
+            if let Some(signature) = &block_content.signature {
                 o.text("encrypted_content", signature);
             }
         }
@@ -387,9 +389,12 @@ fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, inde
             o.text("type", "reasoning").text("status", progress.as_str()).array("summary", |_| {});
             o.text("encrypted_content", &format!("{REDACTED_PREFIX}{data}"));
         }
-        Block::Tool { id, name } if meta.is_custom(&said.block) => {
+        Block::Tool { id, name } if meta.is_custom(&block_content.block) => {
             o.text("type", "custom_tool_call").text("status", progress.as_str()).text("call_id", id).text("name", name);
-            o.text("input", &if progress == ItemStatus::Begun { String::new() } else { custom_tool_input(said) });
+            o.text(
+                "input",
+                &if progress == ItemStatus::Begun { String::new() } else { custom_tool_input(block_content) },
+            );
         }
         Block::Tool { id, name } => {
             let spaces = meta.namespaces.iter();
@@ -401,8 +406,8 @@ fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, inde
             if let Some((space, _)) = spaced {
                 o.text("namespace", space);
             }
-            o.text("arguments", if progress == ItemStatus::Begun { "" } else { said.arguments() });
-            if let Some(signature) = &said.signature {
+            o.text("arguments", if progress == ItemStatus::Begun { "" } else { block_content.arguments() });
+            if let Some(signature) = &block_content.signature {
                 crate::openai::reply::write_signature(o, signature);
             }
         }
@@ -411,24 +416,24 @@ fn write_item(o: &mut Object<'_>, said: &BlockContent, meta: &ResponseMeta, inde
 
 /// Returns the text input of a custom tool call. Falls back to the raw arguments if they are not an object that
 /// contains the input.
-fn custom_tool_input(said: &BlockContent) -> String {
-    let mut fields = Fields::parse("", said.arguments()).ok();
-    fields.as_mut().and_then(|fields| fields.text(CUSTOM_TOOL_ARG).ok()?).unwrap_or_else(|| said.text.clone())
+fn custom_tool_input(block_content: &BlockContent) -> String {
+    let mut fields = Fields::parse("", block_content.arguments()).ok();
+    fields.as_mut().and_then(|fields| fields.text(CUSTOM_TOOL_ARG).ok()?).unwrap_or_else(|| block_content.text.clone())
 }
 
-fn part_text(said: &BlockContent) -> String {
-    object_text(|o| match said.block {
-        Block::Refusal => _ = o.text("type", "refusal").text("refusal", &said.text),
-        Block::Thinking => _ = o.text("type", "summary_text").text("text", &said.text),
+fn part_text(block_content: &BlockContent) -> String {
+    object_text(|o| match block_content.block {
+        Block::Refusal => _ = o.text("type", "refusal").text("refusal", &block_content.text),
+        Block::Thinking => _ = o.text("type", "summary_text").text("text", &block_content.text),
         _ => {
-            o.text("type", "output_text").text("text", &said.text);
+            o.text("type", "output_text").text("text", &block_content.text);
             o.array("annotations", |_| {}).array("logprobs", |_| {});
         }
     })
 }
 
-fn part_event(block: &Block, how: &str) -> Option<&'static str> {
-    match (block, how) {
+fn part_event(block: &Block, suffix: &str) -> Option<&'static str> {
+    match (block, suffix) {
         (Block::Text | Block::Refusal, "added") => Some("response.content_part.added"),
         (Block::Text | Block::Refusal, _) => Some("response.content_part.done"),
         (Block::Thinking, "added") => Some("response.reasoning_summary_part.added"),

@@ -45,8 +45,8 @@ impl CreateEvent {
                 "This event type is not supported. Only `response.create` events are accepted.",
             ));
         }
-        let lane = word("stream_id");
-        if lane.as_ref().is_some_and(|lane| lane.len() > STREAM_ID_BYTES_MAX) {
+        let stream_id = word("stream_id");
+        if stream_id.as_ref().is_some_and(|stream_id| stream_id.len() > STREAM_ID_BYTES_MAX) {
             let message = format!("`stream_id` is longer than {STREAM_ID_BYTES_MAX} bytes. Use a shorter ID.");
             return Err(Error::invalid("stream_id", message));
         }
@@ -58,7 +58,7 @@ impl CreateEvent {
         let super::StateOptions { store, previous } = super::parse_state_options(body.as_bytes())?;
         let model = word("model").unwrap_or_default();
         let generates = raw("generate") != Some("false");
-        Ok(Self { lane, model, previous, store, generates, body })
+        Ok(Self { lane: stream_id, model, previous, store, generates, body })
     }
 
     /// Prepends the conversation `items` that the connection keeps to the request's input. `kept` is the stored
@@ -115,10 +115,10 @@ pub fn classify_event(event: &str) -> EventEffect {
     read().unwrap_or(EventEffect::Other)
 }
 
-/// Adds the `stream_id` to an event if `lane` is set.
-pub fn with_stream_id(mut event: String, lane: Option<&str>) -> String {
-    if let Some(lane) = lane {
-        event.insert_str(1, &format!("\"stream_id\":{},", quoted(lane)));
+/// Adds the `stream_id` to an event if `stream_id` is set.
+pub fn with_stream_id(mut event: String, stream_id: Option<&str>) -> String {
+    if let Some(stream_id) = stream_id {
+        event.insert_str(1, &format!("\"stream_id\":{},", quoted(stream_id)));
     }
     event
 }

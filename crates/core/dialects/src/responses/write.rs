@@ -114,21 +114,21 @@ fn write_text_config(o: &mut Object<'_>, request: &Request) {
 /// Writes the items of one turn. Consecutive content parts form one message, and tool calls and results are separate
 /// items.
 fn write_turn(items: &mut Array<'_>, turn: &Turn) -> Result<(), Error> {
-    let mut said = Vec::new();
+    let mut content_parts = Vec::new();
     for part in &turn.parts {
         match part {
-            Part::Text(_) | Part::Media(_) | Part::Refusal(_) => said.push(part),
+            Part::Text(_) | Part::Media(_) | Part::Refusal(_) => content_parts.push(part),
             other => {
-                write_message(items, turn.role, &std::mem::take(&mut said))?;
+                write_message(items, turn.role, &std::mem::take(&mut content_parts))?;
                 write_item(items, other)?;
             }
         }
     }
-    write_message(items, turn.role, &said)
+    write_message(items, turn.role, &content_parts)
 }
 
-fn write_message(items: &mut Array<'_>, role: Role, said: &[&Part]) -> Result<(), Error> {
-    if said.is_empty() {
+fn write_message(items: &mut Array<'_>, role: Role, content_parts: &[&Part]) -> Result<(), Error> {
+    if content_parts.is_empty() {
         return Ok(());
     }
     let name = match role {
@@ -139,7 +139,7 @@ fn write_message(items: &mut Array<'_>, role: Role, said: &[&Part]) -> Result<()
     items.try_object(|o| {
         o.text("type", "message")
             .text("role", name)
-            .try_array("content", said, |array, one| write_part(array, one, role))
+            .try_array("content", content_parts, |array, one| write_part(array, one, role))
     })
 }
 

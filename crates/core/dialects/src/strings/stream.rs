@@ -193,9 +193,9 @@ pub fn find_chunks(wire: Wire, event: &str) -> TextChunks {
 }
 
 impl TextChunks {
-    fn add(&mut self, event: &str, raw: Option<&RawValue>, lane: TextId) {
+    fn add(&mut self, event: &str, raw: Option<&RawValue>, text_id: TextId) {
         if let Some(raw) = raw.map(RawValue::get).filter(|raw| raw.starts_with('"')) {
-            self.pieces.push((range_in(event, raw), lane));
+            self.pieces.push((range_in(event, raw), text_id));
         }
     }
 }
@@ -204,10 +204,10 @@ fn find_chat_chunks(event: &str, found: &mut TextChunks) {
     let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
     for Choice { index: choice, delta, text, finish_reason } in choices.unwrap_or_default() {
         let delta = delta.unwrap_or_default();
-        let lane = |what| TextId { choice, part: 0, what };
-        found.add(event, delta.reasoning_content.or(delta.reasoning), lane(TextKind::Thought));
-        found.add(event, delta.content.or(text), lane(TextKind::Text));
-        found.add(event, delta.refusal, lane(TextKind::Refusal));
+        let text_id = |text_kind| TextId { choice, part: 0, what: text_kind };
+        found.add(event, delta.reasoning_content.or(delta.reasoning), text_id(TextKind::Thought));
+        found.add(event, delta.content.or(text), text_id(TextKind::Text));
+        found.add(event, delta.refusal, text_id(TextKind::Refusal));
         let old = delta.function_call.map(|function| ToolCall { index: 0, function: Some(function), custom: None });
         for call in delta.tool_calls.into_iter().flatten().chain(old) {
             for function in [call.function, call.custom].into_iter().flatten() {
@@ -246,10 +246,10 @@ fn find_anthropic_chunks(event: &str, found: &mut TextChunks) {
         Some("content_block_delta") => {
             let delta = read.delta.and_then(|delta| serde_json::from_str::<BlockDelta<'_>>(delta.get()).ok());
             let Some(BlockDelta { text, thinking, partial_json }) = delta else { return };
-            let lane = |what| TextId { choice: 0, part, what };
-            found.add(event, text, lane(TextKind::Text));
-            found.add(event, thinking, lane(TextKind::Thought));
-            found.add(event, partial_json, lane(TextKind::Arguments));
+            let text_id = |text_kind| TextId { choice: 0, part, what: text_kind };
+            found.add(event, text, text_id(TextKind::Text));
+            found.add(event, thinking, text_id(TextKind::Thought));
+            found.add(event, partial_json, text_id(TextKind::Arguments));
         }
         Some("content_block_start") => {
             found.block = Some((part, true));
@@ -268,7 +268,7 @@ fn find_responses_chunks(event: &str, found: &mut TextChunks) {
     let kind = read.r#type.unwrap_or_default();
     let choice = read.output_index.unwrap_or(0);
     let part = read.content_index.or(read.summary_index).unwrap_or(0);
-    let what = match kind.strip_prefix("response.").and_then(|kind| kind.strip_suffix(".delta")) {
+    let text_kind = match kind.strip_prefix("response.").and_then(|kind| kind.strip_suffix(".delta")) {
         Some("output_text" | "text" | "audio.transcript" | "audio_transcript" | "output_audio_transcript") => {
             TextKind::Text
         }
@@ -284,7 +284,7 @@ fn find_responses_chunks(event: &str, found: &mut TextChunks) {
             return;
         }
     };
-    found.add(event, read.delta, TextId { choice, part, what });
+    found.add(event, read.delta, TextId { choice, part, what: text_kind });
 }
 
 fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
@@ -292,8 +292,8 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
     for candidate in candidates.unwrap_or_default() {
         let choice = candidate.index;
         for part in candidate.content.and_then(|content| content.parts).into_iter().flatten() {
-            let what = if part.thought { TextKind::Thought } else { TextKind::Text };
-            found.add(event, part.text, TextId { choice, part: 0, what });
+            let text_kind = if part.thought { TextKind::Thought } else { TextKind::Text };
+            found.add(event, part.text, TextId { choice, part: 0, what: text_kind });
         }
         if candidate.finish_reason.is_some() {
             found.ends = EndedTexts::Choice(choice);
@@ -303,8 +303,8 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
 
 /// Builds an event that contains the remainder of a text. The event is modeled on `last`, the previous event with a
 /// chunk of that text.
-pub fn remainder_event(wire: Wire, last: &str, lane: TextId, text: &str) -> String {
-    let TextId { choice, part, what } = lane;
+pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> String {
+    let TextId { choice, part, what } = text_id;
     match wire {
         Wire::Chat => copy_event_except(last, "choices", |o| {
             o.array("choices", |choices| {
@@ -339,13 +339,14 @@ pub fn remainder_event(wire: Wire, last: &str, lane: TextId, text: &str) -> Stri
         }),
         Wire::Anthropic | Wire::Responses | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
             let found = find_chunks(wire, last);
-            let at = found.pieces.into_iter().find(|(_, of)| *of == lane).map(|(at, _)| at);
+            let at =
+                found.pieces.into_iter().find(|(_, text_id_of_chunk)| *text_id_of_chunk == text_id).map(|(at, _)| at);
             at.map_or_else(String::new, |at| [&last[..at.start], &quoted(text), &last[at.end..]].concat())
         }
     }
 }
 
-fn chat_delta(call: u64, what: TextKind, text: &str) -> String {
+fn chat_delta(call: u64, text_kind: TextKind, text: &str) -> String {
     let called = |kind, member| {
         object_text(|delta| {
             delta.array("tool_calls", |calls| {
@@ -357,21 +358,23 @@ fn chat_delta(call: u64, what: TextKind, text: &str) -> String {
             });
         })
     };
-    let said = |member| object_text(|delta| _ = delta.text(member, text));
-    match what {
-        TextKind::Text => said("content"),
-        TextKind::Refusal => said("refusal"),
-        TextKind::Thought => said("reasoning_content"),
+    let text_delta = |member| object_text(|delta| _ = delta.text(member, text));
+    match text_kind {
+        TextKind::Text => text_delta("content"),
+        TextKind::Refusal => text_delta("refusal"),
+        TextKind::Thought => text_delta("reasoning_content"),
         TextKind::Arguments => called("function", "arguments"),
         TextKind::Input => called("custom", "input"),
     }
 }
 
-/// Copies the top-level fields of `last` except `but` and the usage, and then calls `write` to add new fields.
-fn copy_event_except(last: &str, but: &str, write: impl FnOnce(&mut crate::json_writer::Object<'_>)) -> String {
+/// Copies the top-level fields of `last` except `excluded` and the usage, and then calls `write` to add new fields.
+fn copy_event_except(last: &str, excluded: &str, write: impl FnOnce(&mut crate::json_writer::Object<'_>)) -> String {
     let members = serde_json::from_str::<crate::fields::Members<'_>>(last).map(|members| members.0).unwrap_or_default();
     object_text(|o| {
-        for (name, raw) in members.iter().filter(|(name, _)| name != but && !name.to_lowercase().starts_with("usage")) {
+        for (name, raw) in
+            members.iter().filter(|(name, _)| name != excluded && !name.to_lowercase().starts_with("usage"))
+        {
             o.raw(name, raw);
         }
         write(o);
@@ -434,9 +437,10 @@ pub fn content_filter_events(
         }
         // Transcription streams have no finish reason for blocked content, so send an error.
         Wire::Embeddings => {
-            let said = "firewall_blocked: A guardrail blocked the rest of this response.";
-            let error =
-                |o: &mut crate::json_writer::Object<'_>| _ = o.text("message", said).text("code", "firewall_blocked");
+            let message = "firewall_blocked: A guardrail blocked the rest of this response.";
+            let error = |o: &mut crate::json_writer::Object<'_>| {
+                _ = o.text("message", message).text("code", "firewall_blocked")
+            };
             vec![("", object_text(|o| _ = o.object("error", error)))]
         }
         Wire::Chat | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
@@ -490,8 +494,8 @@ pub fn initial_response(wire: Wire, event: &str) -> Option<String> {
     if wire != Wire::Responses || !event.contains("response.created") {
         return None;
     }
-    let begun = serde_json::from_str::<CreatedEvent<'_>>(event).ok()?;
-    (begun.r#type == "response.created").then(|| begun.response.get().to_owned())
+    let created = serde_json::from_str::<CreatedEvent<'_>>(event).ok()?;
+    (created.r#type == "response.created").then(|| created.response.get().to_owned())
 }
 
 /// Removes the log probabilities from an event, because they repeat its text. Returns `None` if the event has none.

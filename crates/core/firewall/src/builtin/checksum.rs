@@ -44,8 +44,8 @@ pub(super) fn verhoeff(text: &str) -> bool {
         }
     }
     const PERMUTATION: [u32; 10] = [1, 5, 7, 6, 2, 8, 3, 0, 9, 4];
-    let turned = |digit: u32, times: usize| (0..times % 8).fold(digit, |digit, _| PERMUTATION[digit as usize]);
-    digits(text).rev().enumerate().fold(0, |check, (at, digit)| product(check, turned(digit, at))) == 0
+    let rewrites = |digit: u32, times: usize| (0..times % 8).fold(digit, |digit, _| PERMUTATION[digit as usize]);
+    digits(text).rev().enumerate().fold(0, |check, (at, digit)| product(check, rewrites(digit, at))) == 0
 }
 
 /// Returns whether all digits are the same. Such numbers are never issued, but users often type them.

@@ -20,9 +20,9 @@ pub(super) const EMAIL: BuiltInRule = BuiltInRule {
 
 /// The rule for the end-user identifier that clients send to the provider alongside the conversation.
 ///
-/// The rule matches by the name of the JSON member ([`Scanner::whose`]), regardless of the value.
+/// The rule matches by the name of the JSON member ([`Scanner::match_end_user`]), regardless of the value.
 ///
-/// [`Scanner::whose`]: crate::scan::Scanner::whose
+/// [`Scanner::match_end_user`]: crate::scan::Scanner::match_end_user
 pub(super) const END_USER: BuiltInRule = BuiltInRule {
     name: "end_user",
     title: "end-user identifier (`user`, `user_id`, `safety_identifier`)",

@@ -33,21 +33,22 @@ impl Amounts {
         [self.tokens, self.requests, self.input_tokens, self.output_tokens]
     }
 
-    /// Applies `work` to each field.
-    pub(crate) fn map(self, work: impl Fn(u64) -> u64) -> Self {
-        Self::new(self.rates().map(&work), work(self.permits))
+    /// Applies `op` to each field.
+    pub(crate) fn map(self, op: impl Fn(u64) -> u64) -> Self {
+        Self::new(self.rates().map(&op), op(self.permits))
     }
 
-    /// Combines each field with the corresponding field of `other`, using `work`.
-    pub(crate) fn zip_with(self, other: Self, work: impl Fn(u64, u64) -> u64) -> Self {
-        let own = self.rates();
-        let others = other.rates();
-        Self::new(std::array::from_fn(|kind| work(own[kind], others[kind])), work(self.permits, other.permits))
+    /// Combines each field with the corresponding field of `other`, using `op`.
+    pub(crate) fn zip_with(self, other: Self, op: impl Fn(u64, u64) -> u64) -> Self {
+        let left = self.rates();
+        let right = other.rates();
+        Self::new(std::array::from_fn(|kind| op(left[kind], right[kind])), op(self.permits, other.permits))
     }
 
     /// Returns whether every field is less than or equal to the corresponding field of `other`.
     pub(crate) fn is_within(self, other: Self) -> bool {
-        self.permits <= other.permits && self.rates().into_iter().zip(other.rates()).all(|(own, other)| own <= other)
+        self.permits <= other.permits
+            && self.rates().into_iter().zip(other.rates()).all(|(units, other)| units <= other)
     }
 }
 
@@ -134,8 +135,8 @@ impl Serialize for PoolReport {
 
 /// Serializes the remaining capacity of each rate limit as a map from the limit's name to the amount.
 pub(super) fn serialize_remaining<S: Serializer>(left: &ByRate<Option<u64>>, serializer: S) -> Result<S::Ok, S::Error> {
-    let named = RATE_NAMES.into_iter().zip(left).filter_map(|(name, left)| Some((name, (*left)?)));
-    serializer.collect_map(named)
+    let entries = RATE_NAMES.into_iter().zip(left).filter_map(|(name, left)| Some((name, (*left)?)));
+    serializer.collect_map(entries)
 }
 
 /// Always serializes the token and request refunds. Input and output token refunds appear only if they are nonzero.

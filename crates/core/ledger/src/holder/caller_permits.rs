@@ -19,18 +19,18 @@ struct PermitSlice {
 }
 
 impl PermitSlices {
-    /// Releases up to `most` permits from a slice and returns the number released. A slice ends when it has no permits
+    /// Releases up to `max_permits` from a slice and returns the number released. A slice ends when it has no permits
     /// left.
-    fn release(&mut self, seq: u64, most: u64, ended: &mut Vec<ReservationEnd>) -> u64 {
+    fn release(&mut self, seq: u64, max_permits: u64, ended: &mut Vec<ReservationEnd>) -> u64 {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
-        let given = slice.permits.min(most);
-        slice.permits -= given;
+        let released = slice.permits.min(max_permits);
+        slice.permits -= released;
         slice.unacked.touch();
         if slice.permits == 0 {
             self.0.remove(&seq);
             ended.push(ReservationEnd { seq, used: None, requests: 0 });
         }
-        given
+        released
     }
 
     /// Returns the new sizes of the slices that have released permits, to be reported in message `number`.

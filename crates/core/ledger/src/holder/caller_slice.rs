@@ -93,10 +93,10 @@ impl Slice {
         let taken = self.committed_usage().saturating_add(wanted);
         let amounts = self.amounts;
         let spend = taken.spend;
-        let most = amounts.spend;
-        (!limited.token_quota || spend.quota_tokens() <= most.quota_tokens())
-            && (!limited.token_rate || spend.tokens <= most.tokens)
-            && (!limited.money || spend.cost_nano_usd <= most.cost_nano_usd)
+        let capacity = amounts.spend;
+        (!limited.token_quota || spend.quota_tokens() <= capacity.quota_tokens())
+            && (!limited.token_rate || spend.tokens <= capacity.tokens)
+            && (!limited.money || spend.cost_nano_usd <= capacity.cost_nano_usd)
             && (!limited.request_rate || taken.requests <= amounts.requests)
     }
 
@@ -118,9 +118,9 @@ impl Slice {
     /// Returns the caller's remaining quotas, including the unused part of this slice.
     pub(super) fn remaining_quota(&self) -> RemainingQuota {
         let taken = self.committed_usage().spend;
-        let most = self.amounts.spend;
-        let tokens = most.quota_tokens().saturating_sub(taken.quota_tokens());
-        let cost = most.cost_nano_usd.saturating_sub(taken.cost_nano_usd);
+        let capacity = self.amounts.spend;
+        let tokens = capacity.quota_tokens().saturating_sub(taken.quota_tokens());
+        let cost = capacity.cost_nano_usd.saturating_sub(taken.cost_nano_usd);
         let quota = self.left.quota.map(|left| left.saturating_add(tokens));
         let budget = self.left.budget.map(|left| left.saturating_add(cost));
         RemainingQuota { quota, budget, ..self.left }
@@ -132,21 +132,21 @@ impl Slice {
         self.running += 1;
     }
 
-    pub(super) fn finish(&mut self, worst: Spend, used: Option<Spend>) {
+    pub(super) fn finish(&mut self, max_usage: Spend, used: Option<Spend>) {
         self.running = self.running.saturating_sub(1);
-        self.held = self.held.saturating_sub(worst);
+        self.held = self.held.saturating_sub(max_usage);
         let Some(used) = used else {
             self.requests = self.requests.saturating_sub(1);
             return;
         };
         self.used = self.used.saturating_add(used);
         // A retired slice has already returned everything that its requests had not reserved.
-        let beyond = match self.retired {
+        let excess = match self.retired {
             _ if self.amounts.is_tokens_only() => 0,
-            Some(_) => used.tokens.saturating_sub(worst.tokens),
+            Some(_) => used.tokens.saturating_sub(max_usage.tokens),
             None => self.committed_usage().spend.tokens.saturating_sub(self.amounts.spend.tokens),
         };
-        self.overrun = self.overrun.saturating_add(beyond);
+        self.overrun = self.overrun.saturating_add(excess);
     }
     /// Stops admitting requests from this slice.
     pub(super) fn retire(&mut self) {

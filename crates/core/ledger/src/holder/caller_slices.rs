@@ -22,8 +22,8 @@ const HOT_REQUESTS: u64 = 2;
 /// The gap is measured at one node, so network distance cannot affect it.
 const HOT_GAP_US: u64 = 500_000;
 
-/// A slice is at most 1/`QUOTA_DIVISOR` of the remaining quota, so the leader decides every request when a quota is nearly
-/// exhausted.
+/// A slice is at most 1/`QUOTA_DIVISOR` of the remaining quota, so the leader decides every request when a quota is
+/// nearly exhausted.
 const QUOTA_DIVISOR: u64 = 16;
 
 /// The minimum number of requests, at the largest recent size, that a slice must cover.
@@ -106,14 +106,14 @@ impl Caller {
     }
 
     /// Returns the size of the caller's next slice, or `None` if a slice is not worthwhile.
-    fn next_amounts(&self, of_all_kinds: bool) -> Option<CallerAmounts> {
+    fn next_amounts(&self, all_kinds_enabled: bool) -> Option<CallerAmounts> {
         if self.requests < HOT_REQUESTS {
             return None;
         }
-        if !of_all_kinds {
+        if !all_kinds_enabled {
             let tokens = self.demand.target_size().tokens.saturating_mul(2).min(self.left.tokens / QUOTA_DIVISOR);
-            let is_worth = tokens >= self.demand.largest_request().saturating_mul(REQUESTS_MIN);
-            return is_worth.then(|| CallerAmounts::tokens(tokens));
+            let is_worthwhile = tokens >= self.demand.largest_request().saturating_mul(REQUESTS_MIN);
+            return is_worthwhile.then(|| CallerAmounts::tokens(tokens));
         }
         let wanted = self.expected_usage();
         let amounts = wanted.saturating_add(wanted);
@@ -124,8 +124,8 @@ impl Caller {
     }
 
     /// Requests the next slice unless a request is already pending. Returns whether a slice was requested.
-    fn request_next(&mut self, tenants: &Tenants, of_all_kinds: bool, requested: &mut SliceRequests<'_>) -> bool {
-        let Some(amounts) = self.next_amounts(of_all_kinds).filter(|_| self.next.is_none()) else { return false };
+    fn request_next(&mut self, tenants: &Tenants, all_kinds_enabled: bool, requested: &mut SliceRequests<'_>) -> bool {
+        let Some(amounts) = self.next_amounts(all_kinds_enabled).filter(|_| self.next.is_none()) else { return false };
         self.next = Some(requested.add(tenants, amounts));
         true
     }
@@ -175,8 +175,8 @@ impl CallerSlices {
         tenants.iter().all(may_hold)
     }
 
-    /// Reserves a request's maximum usage from its caller's slices, if they cover it and the pool `is_green`. Returns
-    /// the slice's number and the remaining quotas.
+    /// Reserves a request's maximum usage from its caller's slices, if they cover it and the pool can admit it locally
+    /// (`is_green`). Returns the slice's number and the remaining quotas.
     pub(super) fn admit(
         &mut self,
         now: BootTime,
@@ -187,7 +187,7 @@ impl CallerSlices {
         urgent: &mut bool,
     ) -> Option<(u64, RemainingQuota)> {
         let tenants = &request.tenants;
-        let of_all_kinds = self.of_all_kinds;
+        let all_kinds_enabled = self.of_all_kinds;
         let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| {
             let is_second = self.single.remove(tenants).is_some_and(|first| is_recent(first, now));
@@ -211,7 +211,7 @@ impl CallerSlices {
             let lacked = if covering.is_none() { cost } else { Amounts::default() };
             caller.demand.record_miss(cost, Amounts { permits: u64::from(lacks_permit), ..lacked }, UNBOUNDED);
             if covering.is_none() {
-                caller.request_next(tenants, of_all_kinds, requested);
+                caller.request_next(tenants, all_kinds_enabled, requested);
             }
             caller.request_permits(tenants, requested);
             return None;
@@ -229,7 +229,7 @@ impl CallerSlices {
         if is_low || is_out {
             caller.demand.grow(UNBOUNDED);
         }
-        *urgent |= is_low && caller.request_next(tenants, of_all_kinds, requested);
+        *urgent |= is_low && caller.request_next(tenants, all_kinds_enabled, requested);
         *urgent |= is_out && caller.request_permits(tenants, requested);
         Some((seq, left))
     }
@@ -251,9 +251,9 @@ impl CallerSlices {
     }
 
     /// Completes a request that was admitted from a slice. Returns `false` if reservation `seq` is not a slice.
-    pub(super) fn finish(&mut self, seq: u64, worst: Spend, used: Option<Spend>, urgent: &mut bool) -> bool {
+    pub(super) fn finish(&mut self, seq: u64, max_usage: Spend, used: Option<Spend>, urgent: &mut bool) -> bool {
         let Some(slice) = self.held.get_mut(&seq) else { return false };
-        slice.finish(worst, used);
+        slice.finish(max_usage, used);
         if let Some(caller) = self.callers.get_mut(&slice.tenants).filter(|caller| caller.limited.permits) {
             // Other requests are waiting for permits that were recalled.
             *urgent |= caller.permits.end(&mut self.permits, &mut self.ended);
@@ -272,7 +272,7 @@ impl CallerSlices {
         let held = &self.held;
         let permits = &mut self.permits;
         let ended = &mut self.ended;
-        let of_all_kinds = self.of_all_kinds;
+        let all_kinds_enabled = self.of_all_kinds;
         let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
         self.single.retain(|_, first| is_recent(*first, now));
         self.callers.retain(|tenants, caller| {
@@ -291,7 +291,7 @@ impl CallerSlices {
             // The leader might have granted less than the node requested.
             let is_low = current.is_none_or(|slice| lacks(slice, wanted) && lacks(slice, slice.amounts.divide(2)));
             if is_old || is_low {
-                caller.request_next(tenants, of_all_kinds, requested);
+                caller.request_next(tenants, all_kinds_enabled, requested);
             }
             if caller.next.is_none() && is_old {
                 unused.extend(caller.current.take());
@@ -339,7 +339,7 @@ impl CallerSlices {
         now: BootTime,
         seq: u64,
         hold: &Hold,
-        is_of_lease: bool,
+        is_current_lease: bool,
         next_seq: &mut u64,
     ) -> bool {
         let Some(RequestedSlice { tenants, amounts, .. }) = self.requested.remove(&seq) else { return false };
@@ -354,7 +354,7 @@ impl CallerSlices {
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| Caller::new(&tenants));
         caller.next = None;
         caller.start_interval();
-        let old = if is_of_lease { caller.current.replace(seq) } else { Some(seq) };
+        let old = if is_current_lease { caller.current.replace(seq) } else { Some(seq) };
         caller.request_permits(&tenants, &mut SliceRequests { slices: &mut self.requested, next_seq });
         old.into_iter().for_each(|seq| self.retire(seq));
         true
@@ -365,7 +365,7 @@ impl CallerSlices {
     /// The leader denied these requests because too little capacity remains. The caller's current slice stays in use
     /// until it is exhausted or old, and then the leader decides each request.
     pub(super) fn drop_denied(&mut self, now: BootTime, number: u64) {
-        let is_denied = |slice: &RequestedSlice| slice.named.is_some_and(|named| named <= number);
+        let is_denied = |slice: &RequestedSlice| slice.named.is_some_and(|first_sent_in| first_sent_in <= number);
         let denied = self.requested.extract_if(.., |_, slice| is_denied(slice));
         let denied: Vec<(u64, Tenants)> = denied.map(|(seq, slice)| (seq, slice.tenants)).collect();
         for (seq, tenants) in denied {

@@ -62,36 +62,36 @@ impl Demand {
     ///
     /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
     /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
-    pub(super) fn record_miss(&mut self, cost: Amounts, lacked: Amounts, most: Amounts) {
+    pub(super) fn record_miss(&mut self, cost: Amounts, lacked: Amounts, max_size: Amounts) {
         let load = max_amounts(self.load, self.now.used);
         let grown = load.zip_with(cost, |load, cost| load.saturating_mul(2).max(cost.saturating_mul(4)));
         let missed =
-            grown.zip_with(most, u64::min).zip_with(lacked, |grown, lacked| if lacked == 0 { 0 } else { grown });
+            grown.zip_with(max_size, u64::min).zip_with(lacked, |grown, lacked| if lacked == 0 { 0 } else { grown });
         self.missed = max_amounts(self.missed, missed);
         self.slice = max_amounts(self.slice, self.missed);
     }
 
     /// Raises the target of a slice that is running low to twice the usage in this interval, which matters for a load
     /// that has just started. Returns whether the target grew.
-    pub(super) fn grow(&mut self, most: Amounts) -> bool {
-        let missed = self.now.used.zip_with(most, |used, most| used.saturating_mul(2).min(most));
+    pub(super) fn grow(&mut self, max_size: Amounts) -> bool {
+        let missed = self.now.used.zip_with(max_size, |used, max_size| used.saturating_mul(2).min(max_size));
         self.missed = max_amounts(self.missed, missed);
         let slice = max_amounts(self.slice, missed);
         std::mem::replace(&mut self.slice, slice) != slice
     }
 
-    /// Resets the history after an idle period, which counts as `known` intervals without usage.
-    pub(super) fn reset(&mut self, known: usize) {
-        *self = Self { known, ..Self::default() };
+    /// Resets the history after `idle_intervals` intervals without usage.
+    pub(super) fn reset(&mut self, idle_intervals: usize) {
+        *self = Self { known: idle_intervals, ..Self::default() };
     }
 
     /// Returns whether the history contains no usage, in which case it can be reset.
     pub(super) fn is_idle(&self) -> bool {
-        let is_nothing = |sample: &Sample| sample.used == Amounts::default() && sample.largest == Amounts::default();
+        let is_unused = |sample: &Sample| sample.used == Amounts::default() && sample.largest == Amounts::default();
         self.slice == Amounts::default()
             && self.missed == Amounts::default()
-            && is_nothing(&self.now)
-            && self.samples().all(is_nothing)
+            && is_unused(&self.now)
+            && self.samples().all(is_unused)
     }
 
     /// Ends the current interval and recalculates the target size of the slice.
@@ -107,11 +107,13 @@ impl Demand {
         self.push(self.now);
         self.now = Sample { used: Amounts { permits: in_use, ..Amounts::default() }, largest: Amounts::default() };
         self.missed = self.missed.map(|units| units - units.div_ceil(if is_idle { 2 } else { 8 }));
-        let most = self.samples().map(|sample| sample.used.permits).max().unwrap_or(0);
+        let peak_permits = self.samples().map(|sample| sample.used.permits).max().unwrap_or(0);
         self.largest = self.samples().map(|sample| sample.largest).fold(Amounts::default(), max_amounts);
-        let lasts = std::array::from_fn(|kind| self.units_per_slice(kind));
-        self.load =
-            max_amounts(Amounts::new(lasts, if most == 0 { 0 } else { most + 2 * most.isqrt() + 1 }), self.largest);
+        let rate_units = std::array::from_fn(|kind| self.units_per_slice(kind));
+        self.load = max_amounts(
+            Amounts::new(rate_units, if peak_permits == 0 { 0 } else { peak_permits + 2 * peak_permits.isqrt() + 1 }),
+            self.largest,
+        );
         self.slice = max_amounts(self.load, self.missed);
     }
 
@@ -122,22 +124,22 @@ impl Demand {
     }
 
     fn samples(&self) -> impl Iterator<Item = &Sample> {
-        (1..=self.known).map(|back| &self.samples[(self.next + SAMPLES - back) % SAMPLES])
+        (1..=self.known).map(|age| &self.samples[(self.next + SAMPLES - age) % SAMPLES])
     }
 
     /// Returns the units of a rate limit that last for a slice's duration: the mean usage plus two standard deviations.
     fn units_per_slice(&self, kind: usize) -> u64 {
-        let known = self.known.max(1) as u128;
+        let sample_count = self.known.max(1) as u128;
         let units = |sample: &Sample| u128::from(sample.used.rates()[kind]);
         let (sum, squares) = self.samples().map(units).fold((0u128, 0u128), |sums, used| {
             (sums.0.saturating_add(used), sums.1.saturating_add(used.saturating_mul(used)))
         });
         let slice = u128::from(SLICE_US);
         let renew = u128::from(RENEW_US);
-        let variance = squares.saturating_mul(known).saturating_sub(sum.saturating_mul(sum));
+        let variance = squares.saturating_mul(sample_count).saturating_sub(sum.saturating_mul(sum));
         let deviation = (variance.saturating_mul(slice) / renew).isqrt();
-        let lasts = (sum.saturating_mul(slice) / renew).saturating_add(2 * deviation).div_ceil(known);
-        u64::try_from(lasts).unwrap_or(u64::MAX)
+        let needed = (sum.saturating_mul(slice) / renew).saturating_add(2 * deviation).div_ceil(sample_count);
+        u64::try_from(needed).unwrap_or(u64::MAX)
     }
 }
 

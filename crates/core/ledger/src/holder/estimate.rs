@@ -37,31 +37,31 @@ pub(super) struct KnownBacklog {
 impl LeaseHolder {
     /// Estimates when a request can be admitted.
     ///
-    /// The waiting request `place` is part of the leader's backlog once the leader has replied to a message that
-    /// contained it. Until then, or if `place` is `None`, the request's own size is added to the backlog.
-    pub fn estimate(&self, now: BootTime, request: &Request, place: Option<WaitId>) -> Estimate {
-        let Some(holding) = self.pools.get(request.pool) else {
+    /// The waiting request `wait_id` is part of the leader's backlog once the leader has replied to a message that
+    /// contained it. Until then, or if `wait_id` is `None`, the request's own size is added to the backlog.
+    pub fn estimate(&self, now: BootTime, request: &Request, wait_id: Option<WaitId>) -> Estimate {
+        let Some(local_pool) = self.pools.get(request.pool) else {
             return Estimate { wait_us: 0, dimension: Dimension::Requests };
         };
         let nothing = KnownBacklog { at: now, ..KnownBacklog::default() };
         let KnownBacklog { backlog, at, answered } = self.backlogs.get(&request.pool).unwrap_or(&nothing);
         // A request that is already in the leader's backlog must not be counted twice.
-        let named = place.and_then(|id| self.waiting.get(&id)?.first_named_in);
-        let counted = named.is_some_and(|named| named <= *answered);
-        let own = if counted { [0; 4] } else { holding.terms.required_levels(request.spend) };
+        let first_sent_in = wait_id.and_then(|id| self.waiting.get(&id)?.first_named_in);
+        let counted = first_sent_in.is_some_and(|first_sent_in| first_sent_in <= *answered);
+        let own_units = if counted { [0; 4] } else { local_pool.terms.required_levels(request.spend) };
         let ahead = |waits: &[u64]| waits.iter().take(usize::from(request.priority.0) + 1).sum::<u64>();
-        let limits = holding.terms.limits.rates();
+        let limits = local_pool.terms.limits.rates();
         let waits: ByRate<u64> = std::array::from_fn(|kind| {
-            wait_us(limits[kind], ahead(&backlog.waiting[kind]), own[kind], backlog.levels[kind])
+            wait_us(limits[kind], ahead(&backlog.waiting[kind]), own_units[kind], backlog.levels[kind])
         });
         let [tokens, requests, ..] = waits;
         let longest = waits.into_iter().max().unwrap_or(0).max(backlog.rest_us);
         // The backlog is as old as the last reply, and the buckets have refilled since then.
         let refill_us = longest.saturating_sub(now.0.saturating_sub(at.0));
-        let places_us = permit_wait_us(now, holding, request, place.is_some(), ahead(&backlog.waiting[1]));
+        let permits_us = permit_wait_us(now, local_pool, request, wait_id.is_some(), ahead(&backlog.waiting[1]));
         // Requests are never served faster than the refill, so concurrency is the bottleneck only if they are served
         // much more slowly.
-        let dimension = match places_us {
+        let dimension = match permits_us {
             Some(wait_us) if refill_us == 0 || wait_us / 2 > refill_us => {
                 return Estimate { wait_us, dimension: Dimension::Concurrent };
             }
@@ -78,14 +78,20 @@ impl LeaseHolder {
 ///
 /// The estimate is based on how fast earlier requests were served. Without such data, it is based on the average
 /// request duration and on the `waiting` requests across the cluster.
-fn permit_wait_us(now: BootTime, holding: &LocalPool, request: &Request, is_here: bool, waiting: u64) -> Option<u64> {
+fn permit_wait_us(
+    now: BootTime,
+    local_pool: &LocalPool,
+    request: &Request,
+    is_queued: bool,
+    waiting: u64,
+) -> Option<u64> {
     // A node does not track the capacity of a pool's replicas.
-    let most = holding.terms.limits.concurrent.or(request.replica.as_ref().map(|_| u64::MAX))?;
+    let permit_limit = local_pool.terms.limits.concurrent.or(request.replica.as_ref().map(|_| u64::MAX))?;
     let priority = request.priority.0;
-    let known = holding.queue.wait_us(now, priority, is_here);
+    let known = local_pool.queue.wait_us(now, priority, is_queued);
     let wait_us = known.unwrap_or_else(|| {
-        let ahead = holding.queue.count_ahead(priority).max(waiting) + u64::from(!is_here);
-        ahead.saturating_mul(holding.request_us.unwrap_or(DEFAULT_DURATION_US)) / most.max(1)
+        let ahead = local_pool.queue.count_ahead(priority).max(waiting) + u64::from(!is_queued);
+        ahead.saturating_mul(local_pool.request_us.unwrap_or(DEFAULT_DURATION_US)) / permit_limit.max(1)
     });
     Some(wait_us.min(ESTIMATE_US_MAX))
 }

@@ -19,7 +19,7 @@ pub struct HeldCapacity {
 impl HeldCapacity {
     /// Returns the sum of this node's and another node's capacity.
     pub fn plus(self, other: Self) -> Self {
-        let sum = |own: ByRate<u64>, others: ByRate<u64>| std::array::from_fn(|kind| own[kind] + others[kind]);
+        let sum = |left: ByRate<u64>, right: ByRate<u64>| std::array::from_fn(|kind| left[kind] + right[kind]);
         Self {
             in_use: self.in_use + other.in_use,
             unspent: sum(self.unspent, other.unspent),
@@ -33,16 +33,16 @@ impl LeaseHolder {
     pub fn held_capacity(&self, now: BootTime) -> BTreeMap<PoolId, HeldCapacity> {
         let leased = self.pools.active();
         let mut held: BTreeMap<PoolId, HeldCapacity> = leased
-            .map(|(id, holding)| {
-                let unspent = holding.free().rates();
-                (id, HeldCapacity { in_use: holding.in_use, unspent, ..HeldCapacity::default() })
+            .map(|(id, local_pool)| {
+                let unspent = local_pool.free().rates();
+                (id, HeldCapacity { in_use: local_pool.in_use, unspent, ..HeldCapacity::default() })
             })
             .collect();
         for (&id, share) in &self.own_shares.pools {
-            let (in_use, of_share) = share.usage(Stamp(discount_drift(now)));
+            let (in_use, used_from_share) = share.usage(Stamp(discount_drift(now)));
             let of_pool = held.entry(id).or_default();
             of_pool.in_use += in_use;
-            of_pool.of_share = of_share;
+            of_pool.of_share = used_from_share;
         }
         held.retain(|_, held| *held != HeldCapacity::default());
         held

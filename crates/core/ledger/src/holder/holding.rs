@@ -166,10 +166,10 @@ impl LocalPool {
 
     /// Adds the units of a granted request to the counters and spends them. Batch requests do not count toward the
     /// slice's target size.
-    pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, fills_gaps: bool) {
+    pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, is_batch: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
-        self.spend_with_demand(cost, if fills_gaps { Amounts::default() } else { cost }, slot);
+        self.spend_with_demand(cost, if is_batch { Amounts::default() } else { cost }, slot);
     }
 
     /// Records the units that a reservation in `slot` did not use.
@@ -268,8 +268,8 @@ impl LocalPool {
 
     /// Updates the target size of a slice that is running low, and returns whether the target grew.
     pub(super) fn outgrows_slice(&mut self) -> bool {
-        let most = self.max_amounts();
-        self.demand.grow(most)
+        let max_size = self.max_amounts();
+        self.demand.grow(max_size)
     }
 
     /// Adjusts the slice's target size to the last interval's usage, and releases any capacity beyond twice the target.
@@ -310,10 +310,10 @@ impl LocalPool {
         )
     }
 
-    /// Resumes tracking the demand for a pool that was idle for `known` intervals.
-    pub(super) fn resume(&mut self, known: usize) {
+    /// Resumes tracking the demand for a pool that was idle for the given number of intervals.
+    pub(super) fn resume(&mut self, idle_intervals: usize) {
         self.was_used = true;
-        self.demand.reset(known);
+        self.demand.reset(idle_intervals);
     }
 
     /// Returns whether the pool was used recently.

@@ -30,15 +30,15 @@ impl LocalPools {
 
     /// Returns a pool for modification, and marks it as pending.
     pub(super) fn get_mut(&mut self, id: PoolId) -> Option<&mut LocalPool> {
-        let holding = self.rows.get_mut(&id)?;
-        if !holding.is_pending {
-            holding.is_pending = true;
+        let local_pool = self.rows.get_mut(&id)?;
+        if !local_pool.is_pending {
+            local_pool.is_pending = true;
             self.pending.insert(id);
             if !self.held.remove(&id) && !self.fading.remove(&id) {
-                holding.resume(self.known);
+                local_pool.resume(self.known);
             }
         }
-        Some(holding)
+        Some(local_pool)
     }
 
     /// Sets a pool's limits, and returns whether the change released any capacity.
@@ -47,9 +47,9 @@ impl LocalPools {
         if known == terms {
             return false;
         }
-        let Some(holding) = self.get_mut(id) else { return false };
-        holding.terms = terms;
-        holding.release_all()
+        let Some(local_pool) = self.get_mut(id) else { return false };
+        local_pool.terms = terms;
+        local_pool.release_all()
     }
 
     pub(super) fn retain(&mut self, stays: impl Fn(PoolId) -> bool) {
@@ -61,7 +61,7 @@ impl LocalPools {
 
     /// Returns whether any pool currently needs the lease.
     pub(super) fn has_active(&self) -> bool {
-        !self.held.is_empty() || self.pending().any(|(_, holding)| holding.is_active())
+        !self.held.is_empty() || self.pending().any(|(_, local_pool)| local_pool.is_active())
     }
 
     /// Ends an interval, and releases the capacity that is no longer in demand.
@@ -69,15 +69,15 @@ impl LocalPools {
         self.known = intervals_after_tick(self.known, elapsed_us);
         let rows = &mut self.rows;
         let pending = &mut self.pending;
-        pending.iter().for_each(|id| rows.get_mut(id).into_iter().for_each(|holding| holding.tick(elapsed_us)));
+        pending.iter().for_each(|id| rows.get_mut(id).into_iter().for_each(|local_pool| local_pool.tick(elapsed_us)));
         let mut rests = |id: PoolId| {
-            let Some(holding) = rows.get_mut(&id) else { return false };
-            holding.tick(elapsed_us);
-            holding.is_pending = !holding.is_idle();
-            if holding.is_pending {
+            let Some(local_pool) = rows.get_mut(&id) else { return false };
+            local_pool.tick(elapsed_us);
+            local_pool.is_pending = !local_pool.is_idle();
+            if local_pool.is_pending {
                 pending.insert(id);
             }
-            !holding.is_pending && (holding.is_active() || holding.is_in_use())
+            !local_pool.is_pending && (local_pool.is_active() || local_pool.is_in_use())
         };
         self.held.retain(|&id| rests(id));
         self.fading.retain(|&id| rests(id));
@@ -88,17 +88,17 @@ impl LocalPools {
     pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) -> Vec<PoolReport> {
         let rows = &mut self.rows;
         let reports = self.pending.iter().filter_map(|&id| {
-            let holding = rows.get_mut(&id)?;
-            let next = next_slot(holding);
-            holding.report(id, number, next)
+            let local_pool = rows.get_mut(&id)?;
+            let next = next_slot(local_pool);
+            local_pool.report(id, number, next)
         });
         reports.collect()
     }
 
     /// Returns the requests to top up the slices of uncontended pools.
     pub(super) fn lease_requests(&self) -> Vec<LeaseRequest> {
-        let uncontended = self.pending().filter(|(_, holding)| !holding.contended);
-        uncontended.filter_map(|(id, holding)| holding.lease_request(id)).collect()
+        let uncontended = self.pending().filter(|(_, local_pool)| !local_pool.contended);
+        uncontended.filter_map(|(id, local_pool)| local_pool.lease_request(id)).collect()
     }
 
     /// Records that the ledger has applied message `number`. Pools with nothing left to report or request stop being
@@ -108,23 +108,23 @@ impl LocalPools {
         let held = &mut self.held;
         let fading = &mut self.fading;
         self.pending.retain(|&id| {
-            let Some(holding) = rows.get_mut(&id) else { return false };
-            let next = next_slot(holding);
-            holding.acknowledge(number, next);
-            holding.is_pending = !holding.is_idle();
-            if !holding.is_pending && holding.is_active() {
+            let Some(local_pool) = rows.get_mut(&id) else { return false };
+            let next = next_slot(local_pool);
+            local_pool.acknowledge(number, next);
+            local_pool.is_pending = !local_pool.is_idle();
+            if !local_pool.is_pending && local_pool.is_active() {
                 held.insert(id);
-            } else if !holding.is_pending && holding.is_in_use() {
+            } else if !local_pool.is_pending && local_pool.is_in_use() {
                 fading.insert(id);
             }
-            holding.is_pending
+            local_pool.is_pending
         });
     }
 
     /// Starts a new epoch for each pool that this process has ever used. The ledger cannot have lease state for any
     /// other pool.
     pub(super) fn start_epoch(&mut self) {
-        let used = self.rows.iter().filter(|(_, holding)| holding.was_used).map(|(&id, _)| id);
+        let used = self.rows.iter().filter(|(_, local_pool)| local_pool.was_used).map(|(&id, _)| id);
         for id in used.collect::<Vec<_>>() {
             self.get_mut(id).into_iter().for_each(LocalPool::start_epoch);
         }

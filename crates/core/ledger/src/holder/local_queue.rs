@@ -82,15 +82,17 @@ impl LocalQueue {
     /// Estimates the wait for a request with this priority, in microseconds. Returns `None` if no request was served
     /// recently.
     ///
-    /// If `is_here` is set, the request is already counted among the waiting requests.
-    pub(super) fn wait_us(&self, now: BootTime, priority: u8, is_here: bool) -> Option<u64> {
-        let itself = u64::from(!is_here);
-        let of_all = self.service_time_us(now, self.count_ahead(priority) + itself, self.served_count(0..=u8::MAX))?;
+    /// If `is_queued` is set, the request is already counted among the waiting requests.
+    pub(super) fn wait_us(&self, now: BootTime, priority: u8, is_queued: bool) -> Option<u64> {
+        let itself = u64::from(!is_queued);
+        let overall_wait_us =
+            self.service_time_us(now, self.count_ahead(priority) + itself, self.served_count(0..=u8::MAX))?;
         // If higher-priority requests keep arriving, this priority is served more slowly than the queue as a whole.
-        let own = self.waiting.get(&priority).copied().filter(|&own| own > 0);
-        let of_own =
-            own.and_then(|own| self.service_time_us(now, own + itself, self.served_count(priority..=priority)));
-        Some(of_all.max(of_own.unwrap_or(0)))
+        let same_priority = self.waiting.get(&priority).copied().filter(|&same_priority| same_priority > 0);
+        let priority_wait_us = same_priority.and_then(|same_priority| {
+            self.service_time_us(now, same_priority + itself, self.served_count(priority..=priority))
+        });
+        Some(overall_wait_us.max(priority_wait_us.unwrap_or(0)))
     }
 
     fn served_count(&self, priorities: std::ops::RangeInclusive<u8>) -> u64 {

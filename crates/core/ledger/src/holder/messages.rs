@@ -120,7 +120,7 @@ impl LeaseHolder {
             return queued;
         }
         for waiting in self.waiting.values_mut() {
-            let is_due = waiting.named_at.is_none_or(|named| now.0 >= named.0 + LEASE_US);
+            let is_due = waiting.named_at.is_none_or(|sent_at| now.0 >= sent_at.0 + LEASE_US);
             let is_repeat = is_overtaking && waiting.named_at > Some(self.pacing.acknowledged_until);
             if !is_due && !is_repeat {
                 continue;
@@ -190,10 +190,10 @@ impl LeaseHolder {
     /// received.
     fn handle_new_leader(&mut self, reply: &Reply) {
         self.term = reply.term;
-        let answered = reply.answers_to.map(|(number, _)| number);
+        let acked_number = reply.answers_to.map(|(number, _)| number);
         for waiting in self.waiting.values_mut() {
             waiting.named_at = None;
-            waiting.first_named_in = waiting.first_named_in.filter(|&number| answered == Some(number));
+            waiting.first_named_in = waiting.first_named_in.filter(|&number| acked_number == Some(number));
         }
         self.urgent |= !self.waiting.is_empty();
     }
@@ -204,35 +204,35 @@ impl LeaseHolder {
             self.in_flight = None;
         }
         self.pacing.lease_requests_in.take_if(|sent| *sent <= number);
-        for (_, unacked) in &mut self.absorbed {
-            unacked.acknowledge(number);
+        for (_, ack_state) in &mut self.absorbed {
+            ack_state.acknowledge(number);
         }
-        self.absorbed.retain(|(_, unacked)| !unacked.is_acked());
-        for (_, unacked) in &mut self.ends {
-            unacked.acknowledge(number);
+        self.absorbed.retain(|(_, ack_state)| !ack_state.is_acked());
+        for (_, ack_state) in &mut self.ends {
+            ack_state.acknowledge(number);
         }
-        self.ends.retain(|(_, unacked)| !unacked.is_acked());
+        self.ends.retain(|(_, ack_state)| !ack_state.is_acked());
         self.caller_slices.acknowledge(number);
-        self.pools.acknowledge(number, |holding| next_slot(self.stamp, &self.waiting, holding));
+        self.pools.acknowledge(number, |local_pool| next_slot(self.stamp, &self.waiting, local_pool));
     }
 
     fn apply_pool_reply(&mut self, now: BootTime, reply: &Reply, pool: &PoolReply) {
-        let Some(holding) = self.pools.get_mut(pool.pool) else { return };
+        let Some(local_pool) = self.pools.get_mut(pool.pool) else { return };
         // Granted totals only grow within an epoch, so an old reply has no effect.
-        for (slice, granted) in holding.rates.iter_mut().zip(pool.granted.rates()) {
+        for (slice, granted) in local_pool.rates.iter_mut().zip(pool.granted.rates()) {
             slice.granted = slice.granted.max(granted);
         }
-        holding.permits.granted = holding.permits.granted.max(pool.granted.permits);
+        local_pool.permits.granted = local_pool.permits.granted.max(pool.granted.permits);
         // Contention can turn on and off, so only the newest reply counts.
-        if reply.index < holding.reply_index {
+        if reply.index < local_pool.reply_index {
             return;
         }
-        holding.reply_index = reply.index;
-        holding.contended = pool.contended;
+        local_pool.reply_index = reply.index;
+        local_pool.contended = pool.contended;
         let known = self.backlogs.entry(pool.pool).or_default();
-        let answered = known.answered.max(reply.answers_to.map_or(0, |(number, _)| number));
-        *known = KnownBacklog { backlog: pool.backlog.clone(), at: now, answered };
-        if pool.contended && holding.release_all() {
+        let last_acked_message = known.answered.max(reply.answers_to.map_or(0, |(number, _)| number));
+        *known = KnownBacklog { backlog: pool.backlog.clone(), at: now, answered: last_acked_message };
+        if pool.contended && local_pool.release_all() {
             self.urgent = true;
         }
     }
@@ -281,8 +281,8 @@ impl LeaseHolder {
     /// request that has left the queue, in which case it is returned.
     fn apply_decision_without_wait(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
-        let is_of_lease = *epoch == self.who.epoch;
-        if self.caller_slices.accept(now, seq, hold, is_of_lease, &mut self.next_seq) {
+        let is_current_lease = *epoch == self.who.epoch;
+        if self.caller_slices.accept(now, seq, hold, is_current_lease, &mut self.next_seq) {
             return;
         }
         let runs = self.held.contains_key(&seq)
@@ -332,11 +332,12 @@ impl LeaseHolder {
     fn report(&mut self) -> Report {
         let number = self.number;
         let low = self.low_water_mark();
-        let absorbed = self.absorbed.iter_mut().filter_map(|(seq, unacked)| unacked.report_in(number).then_some(*seq));
+        let absorbed =
+            self.absorbed.iter_mut().filter_map(|(seq, ack_state)| ack_state.report_in(number).then_some(*seq));
         let absorbed = absorbed.collect();
-        let ends = self.ends.iter_mut().filter_map(|(end, unacked)| unacked.report_in(number).then_some(*end));
+        let ends = self.ends.iter_mut().filter_map(|(end, ack_state)| ack_state.report_in(number).then_some(*end));
         let ends = ends.collect();
-        let pools = self.pools.report(number, |holding| next_slot(self.stamp, &self.waiting, holding));
+        let pools = self.pools.report(number, |local_pool| next_slot(self.stamp, &self.waiting, local_pool));
         let lowered = self.caller_slices.reductions(number);
         Report { pools, absorbed, ends, low, shares: self.own_shares.kept.clone(), lowered }
     }
@@ -344,7 +345,7 @@ impl LeaseHolder {
 
 /// Returns the oldest slot that a request which is not admitted yet can refund to. The first waiting request is the
 /// oldest.
-fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, WaitingRequest>, holding: &LocalPool) -> u64 {
-    let first = holding.queue.ids().next().and_then(|id| waiting.get(&id));
+fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, WaitingRequest>, local_pool: &LocalPool) -> u64 {
+    let first = local_pool.queue.ids().next().and_then(|id| waiting.get(&id));
     first.map_or(now, |first| first.stamp).slot()
 }

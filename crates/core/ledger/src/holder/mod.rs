@@ -274,10 +274,11 @@ impl LeaseHolder {
 
     /// Sets the quota windows of the wall clock and the ledger. While the ledger is behind, even an idle node sends
     /// messages, because the leader needs a majority to report the new windows.
-    pub fn set_windows(&mut self, shown: Windows, ledger: Windows) {
-        self.windows = shown;
+    pub fn set_windows(&mut self, wall_clock: Windows, ledger: Windows) {
+        self.windows = wall_clock;
         self.ledger_windows = ledger;
-        self.roll_is_due = shown.day > ledger.day || shown.month > ledger.month || shown.quarter > ledger.quarter;
+        self.roll_is_due =
+            wall_clock.day > ledger.day || wall_clock.month > ledger.month || wall_clock.quarter > ledger.quarter;
     }
 
     /// Enables slices of all caller limits instead of only token quotas. The cluster level must support this.
@@ -294,46 +295,49 @@ impl LeaseHolder {
     ///
     /// The node returns its unused capacity, and sends new requests to the leader until the leader lifts the backoff.
     pub fn back_off_pool(&mut self, id: PoolId, index: u64) {
-        let Some(holding) = self.pools.get_mut(id).filter(|holding| holding.reply_index < index) else { return };
-        holding.reply_index = index;
-        holding.contended = true;
-        self.urgent |= holding.release_all();
+        let Some(local_pool) = self.pools.get_mut(id).filter(|local_pool| local_pool.reply_index < index) else {
+            return;
+        };
+        local_pool.reply_index = index;
+        local_pool.contended = true;
+        self.urgent |= local_pool.release_all();
     }
 
     /// Removes the pools that no longer exist, and returns the requests that were waiting for them.
-    pub fn retain_pools(&mut self, known: impl Fn(PoolId) -> bool) -> Vec<WaitId> {
-        self.pools.retain(&known);
-        let gone = self.waiting.iter().filter(|(_, waiting)| !known(waiting.request.pool)).map(|(&id, _)| id);
-        let gone: Vec<_> = gone.collect();
-        for &id in &gone {
+    pub fn retain_pools(&mut self, exists: impl Fn(PoolId) -> bool) -> Vec<WaitId> {
+        self.pools.retain(&exists);
+        let orphaned = self.waiting.iter().filter(|(_, waiting)| !exists(waiting.request.pool)).map(|(&id, _)| id);
+        let orphaned: Vec<_> = orphaned.collect();
+        for &id in &orphaned {
             self.cancel_wait(id);
         }
-        gone
+        orphaned
     }
 
     /// Decides whether a request is admitted immediately or has to wait for the leader.
     pub fn admit(&mut self, now: BootTime, request: &Request) -> Decision {
         self.now = now;
-        let Some(holding) = self.pools.get_mut(request.pool) else { return Decision::NoPool };
+        let Some(local_pool) = self.pools.get_mut(request.pool) else { return Decision::NoPool };
 
         // A request that can never fit in a limit would wait forever.
-        if let Some((dimension, most)) = holding.terms.exceeded_limit(request.spend)
+        if let Some((dimension, max)) = local_pool.terms.exceeded_limit(request.spend)
             && !self.own_shares.can_ever_admit(request)
         {
-            return Decision::Never { dimension, most };
+            return Decision::Never { dimension, most: max };
         }
 
-        // The pool is green if the lease is valid, no requests are queued, and the slice covers the request. Even a
-        // pool without limits needs a lease, because a node without a lease might have missed key revocations.
-        let cost = holding.cost(request.spend);
+        // The pool is green (it can admit requests locally) if the lease is valid, no requests are queued, and the
+        // slice covers the request. Even a pool without limits needs a lease, because a node without a lease might have
+        // missed key revocations.
+        let cost = local_pool.cost(request.spend);
         let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
         // Only the leader can place a request on a replica or find spare capacity for a batch request.
         let is_for_slices = request.replica.is_none() && !request.is_batch();
-        let is_green = leased && !holding.contended && holding.covers(cost) && is_for_slices;
+        let is_green = leased && !local_pool.contended && local_pool.covers(cost) && is_for_slices;
 
         // If the caller has limits, a slice of those limits must also cover the request.
         let is_lendable = is_for_slices && self.caller_slices.can_hold(&request.tenants);
-        let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
+        let caller_slice = if !local_pool.contended && is_lendable && !request.tenants.is_empty() {
             // Slices count toward whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
             self.caller_slices.admit(now, request, is_green, days, &mut self.next_seq, &mut self.urgent)
@@ -347,13 +351,13 @@ impl LeaseHolder {
                 self.free_until = BootTime(now.0 + LEASE_US);
             }
             let slot = self.stamp.slot();
-            holding.spend(cost, slot);
+            local_pool.spend(cost, slot);
             // Request more units before the slice runs out. Do so immediately if the load is growing, and otherwise at
             // most a few times per renewal interval.
-            if holding.is_low() && (holding.outgrows_slice() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
+            if local_pool.is_low() && (local_pool.outgrows_slice() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
                 self.urgent = true;
             }
-            let spent = holding.tokens_spent();
+            let spent = local_pool.tokens_spent();
             return Decision::Go(Ticket {
                 pool: request.pool,
                 epoch: self.who.epoch,
@@ -372,7 +376,7 @@ impl LeaseHolder {
         }
 
         // The node's own share does not need the leader, but requests that are already waiting here go first.
-        if holding.queue.non_batch_count() == 0
+        if local_pool.queue.non_batch_count() == 0
             && let Some(ticket) = self.admit_from_share(now, request)
         {
             return Decision::Go(ticket);
@@ -380,12 +384,12 @@ impl LeaseHolder {
 
         // Never reject here, because the leader might have capacity that this node lacks.
         let id = self.enqueue(now, request);
-        if let Some(holding) = self.pools.get_mut(request.pool) {
+        if let Some(local_pool) = self.pools.get_mut(request.pool) {
             // A larger slice helps only if the node could have admitted the request locally.
-            if !holding.contended && is_lendable {
-                holding.record_miss(cost);
+            if !local_pool.contended && is_lendable {
+                local_pool.record_miss(cost);
             }
-            holding.queue.push(now, id, request.priority.0);
+            local_pool.queue.push(now, id, request.priority.0);
         }
         Decision::Wait(id)
     }
@@ -433,7 +437,8 @@ impl LeaseHolder {
 
     /// Returns the node's `(requests in flight, unspent tokens, unspent requests)` for a pool.
     pub fn pool_holdings(&self, pool: PoolId) -> (u64, u64, u64) {
-        let unspent = |holding: &LocalPool| (holding.in_use, holding.free().tokens, holding.free().requests);
+        let unspent =
+            |local_pool: &LocalPool| (local_pool.in_use, local_pool.free().tokens, local_pool.free().requests);
         self.pools.get(pool).map_or((0, 0, 0), unspent)
     }
 
@@ -458,11 +463,18 @@ impl LeaseHolder {
         self.next_wait += 1;
         let seq = self.assign_seq(id);
         let request = request.clone();
-        let named_at = None;
-        let first_named_in = None;
-        let was_named = false;
-        let waiting =
-            WaitingRequest { request, seq, since: now, stamp: self.stamp, named_at, first_named_in, was_named };
+        let last_sent_at = None;
+        let first_sent_in = None;
+        let was_sent = false;
+        let waiting = WaitingRequest {
+            request,
+            seq,
+            since: now,
+            stamp: self.stamp,
+            named_at: last_sent_at,
+            first_named_in: first_sent_in,
+            was_named: was_sent,
+        };
         self.waiting.insert(id, waiting);
         self.urgent = true;
         id
@@ -481,29 +493,29 @@ impl LeaseHolder {
             self.finish_from_share(ticket, used);
             return;
         }
-        let took_us = self.now.0.saturating_sub(ticket.since.0);
-        let is_of_lease = ticket.epoch == self.who.epoch;
-        if let Some(holding) = self.pools.get_mut(ticket.pool) {
+        let duration_us = self.now.0.saturating_sub(ticket.since.0);
+        let is_current_lease = ticket.epoch == self.who.epoch;
+        if let Some(local_pool) = self.pools.get_mut(ticket.pool) {
             let permits = ticket.amounts.permits;
             let held = ticket.amounts.rates();
             // A request that was sent still counts toward the request rate limit.
             let taken = used.map_or([0; 4], |used| used.rates(held[1]));
             // Usage beyond the reservation is debt, regardless of which lease the reservation came from.
-            for (kind, known) in holding.overruns.iter_mut().enumerate().filter(|&(kind, _)| held[kind] > 0) {
+            for (kind, known) in local_pool.overruns.iter_mut().enumerate().filter(|&(kind, _)| held[kind] > 0) {
                 *known += taken[kind].saturating_sub(held[kind]);
             }
             if held.iter().zip(taken).any(|(&held, taken)| held > 0 && taken > held) {
-                holding.unacked.touch();
+                local_pool.unacked.touch();
             }
             // Refund only within the same lease, because the ledger has burned the units of earlier leases (rule d).
-            if is_of_lease {
-                holding.refund(ticket.slot, std::array::from_fn(|kind| held[kind].saturating_sub(taken[kind])));
-                holding.close_slot(ticket.slot);
+            if is_current_lease {
+                local_pool.refund(ticket.slot, std::array::from_fn(|kind| held[kind].saturating_sub(taken[kind])));
+                local_pool.close_slot(ticket.slot);
             }
             if permits > 0 && used.is_some() {
-                holding.record_duration(took_us);
+                local_pool.record_duration(duration_us);
             }
-            if permits > 0 && holding.free_permit(is_of_lease && !ticket.fills_gaps) {
+            if permits > 0 && local_pool.free_permit(is_current_lease && !ticket.fills_gaps) {
                 self.urgent = true;
             }
         }
@@ -522,18 +534,18 @@ impl LeaseHolder {
     }
 
     fn report_end(&mut self, end: ReservationEnd) {
-        let mut unacked = AckState::default();
-        unacked.touch();
-        self.ends.push((end, unacked));
+        let mut ack_state = AckState::default();
+        ack_state.touch();
+        self.ends.push((end, ack_state));
     }
 
     fn leave_queue(&mut self, pool: PoolId, id: WaitId) {
-        self.pools.get_mut(pool).into_iter().for_each(|holding| _ = holding.queue.remove(id));
+        self.pools.get_mut(pool).into_iter().for_each(|local_pool| _ = local_pool.queue.remove(id));
     }
 
     /// Removes a request from the local queue and counts it as served.
     fn leave_queue_served(&mut self, now: BootTime, pool: PoolId, id: WaitId) {
-        self.pools.get_mut(pool).into_iter().for_each(|holding| holding.queue.remove_served(now, id));
+        self.pools.get_mut(pool).into_iter().for_each(|local_pool| local_pool.queue.remove_served(now, id));
     }
 
     /// Turns a granted hold into a ticket. Returns `None` if the grant arrived too late and must be returned.
@@ -543,15 +555,15 @@ impl LeaseHolder {
             return None;
         }
         let slot = hold.slot;
-        let holding = self.pools.get_mut(waiting.request.pool)?;
-        let fills_gaps = waiting.request.is_batch();
-        holding.absorb(hold.amounts, slot, fills_gaps);
+        let local_pool = self.pools.get_mut(waiting.request.pool)?;
+        let is_batch = waiting.request.is_batch();
+        local_pool.absorb(hold.amounts, slot, is_batch);
         // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
-        self.urgent |= holding.contended;
-        let spent = holding.tokens_spent();
-        let mut unacked = AckState::default();
-        unacked.touch();
-        self.absorbed.push((waiting.seq, unacked));
+        self.urgent |= local_pool.contended;
+        let spent = local_pool.tokens_spent();
+        let mut ack_state = AckState::default();
+        ack_state.touch();
+        self.absorbed.push((waiting.seq, ack_state));
         let is_held = hold.tenants || hold.replica.is_some();
         if is_held {
             let frees =
@@ -567,7 +579,7 @@ impl LeaseHolder {
             since: now,
             seq: is_held.then_some(waiting.seq),
             replica: hold.replica,
-            fills_gaps,
+            fills_gaps: is_batch,
             worst: waiting.request.spend,
             left: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,

@@ -44,28 +44,28 @@ impl LeaseHolder {
         if !is_wanted && overflow.given == [None; 4] {
             return;
         }
-        let Some(holding) = self.pools.get_mut(id) else { return };
-        for (kind, given) in overflow.given.iter_mut().enumerate() {
+        let Some(local_pool) = self.pools.get_mut(id) else { return };
+        for (kind, donated) in overflow.given.iter_mut().enumerate() {
             let bucket = share.buckets[kind].as_mut().filter(|_| is_wanted);
             let next = bucket.and_then(|bucket| {
-                let (lost, until) = bucket.overflow_at(stamp);
-                let gained = given.map_or(0, |(before, _)| lost.saturating_sub(before));
-                if given.is_some() && gained == 0 {
-                    return *given;
+                let (overflowed, until) = bucket.overflow_at(stamp);
+                let gained = donated.map_or(0, |(before, _)| overflowed.saturating_sub(before));
+                if donated.is_some() && gained == 0 {
+                    return *donated;
                 }
                 bucket.advance(until, rules);
-                if let Some((_, of_slot)) = *given {
+                if let Some((_, refund_slot)) = *donated {
                     let mut units = [0; 4];
                     units[kind] = u64::try_from(gained).unwrap_or(u64::MAX);
-                    holding.refund(of_slot, units);
+                    local_pool.refund(refund_slot, units);
                 }
-                Some((lost, last_slot))
+                Some((overflowed, last_slot))
             });
-            if next != *given {
+            if next != *donated {
                 // The ledger must keep a slot for as long as more refunds can arrive for it.
-                next.iter().for_each(|(_, slot)| holding.open_slot(*slot));
-                given.iter().for_each(|(_, slot)| holding.close_slot(*slot));
-                *given = next;
+                next.iter().for_each(|(_, slot)| local_pool.open_slot(*slot));
+                donated.iter().for_each(|(_, slot)| local_pool.close_slot(*slot));
+                *donated = next;
             }
         }
     }

@@ -72,11 +72,11 @@ impl OwnShare {
     }
 
     fn permits_free(&self, now: BootTime) -> u64 {
-        let most = self.limits.and_then(|limits| limits.concurrent);
-        let most = most.map(|most| most.min(self.permits_to_be.unwrap_or(u64::MAX)));
-        match most {
+        let permit_limit = self.limits.and_then(|limits| limits.concurrent);
+        let permit_limit = permit_limit.map(|permit_limit| permit_limit.min(self.permits_to_be.unwrap_or(u64::MAX)));
+        match permit_limit {
             Some(_) if now < self.permits_from => 0,
-            Some(most) => most.saturating_sub(self.in_use),
+            Some(permit_limit) => permit_limit.saturating_sub(self.in_use),
             None => u64::MAX,
         }
     }
@@ -130,12 +130,12 @@ impl OwnShare {
 impl LeaseHolder {
     /// Records that the process started at `now`.
     ///
-    /// Degraded modes take effect when the node has had neither a lease nor a reply for `degraded_after_us`. `order` is
-    /// the leader's configuration for ordering waiting requests.
-    pub fn start(&mut self, now: BootTime, degraded_after_us: u64, order: Config) {
+    /// Degraded modes take effect when the node has had neither a lease nor a reply for `degraded_after_us`.
+    /// `policy_config` is the leader's configuration for ordering waiting requests.
+    pub fn start(&mut self, now: BootTime, degraded_after_us: u64, policy_config: Config) {
         self.unanswered_since.get_or_insert(now);
         self.own_shares.after_us = Some(degraded_after_us);
-        self.own_shares.order = Some(order);
+        self.own_shares.order = Some(policy_config);
     }
 
     /// Sets the mode that applies to a pool while the node cannot reach a majority.
@@ -163,15 +163,17 @@ impl LeaseHolder {
     /// any permits.
     pub fn prepare_share(&mut self, now: BootTime, pool: PoolId, next: Option<PoolLimits>) -> bool {
         let share = self.own_shares.pools.entry(pool).or_default();
-        let most = next.map_or(Some(0), |next| next.concurrent);
-        share.permits_to_be = most;
+        let permit_limit = next.map_or(Some(0), |next| next.concurrent);
+        share.permits_to_be = permit_limit;
         let had = share.limits.map_or(0, |limits| limits.concurrent.unwrap_or(u64::MAX));
-        most.is_none_or(|most| share.in_use <= most && (most >= had || now >= share.permits_from))
+        permit_limit.is_none_or(|permit_limit| {
+            share.in_use <= permit_limit && (permit_limit >= had || now >= share.permits_from)
+        })
     }
 
     /// Sets the versions of the shares that are on this node's disk but not yet acknowledged in the ledger.
-    pub fn set_persisted_shares(&mut self, kept: Vec<(PoolId, u64)>) {
-        self.own_shares.kept = kept;
+    pub fn set_persisted_shares(&mut self, versions: Vec<(PoolId, u64)>) {
+        self.own_shares.kept = versions;
     }
 
     /// Returns the mode that applies to a pool while the node cannot reach a majority.
@@ -205,10 +207,10 @@ impl LeaseHolder {
         if !self.is_partitioned(now) {
             return Vec::new();
         }
-        let hopeless = self.waiting.iter().filter(|(_, waiting)| self.is_unservable(now, &waiting.request));
-        let hopeless: Vec<WaitId> = hopeless.map(|(&id, _)| id).collect();
-        hopeless.iter().for_each(|&id| self.cancel_wait(id));
-        hopeless
+        let unservable = self.waiting.iter().filter(|(_, waiting)| self.is_unservable(now, &waiting.request));
+        let unservable: Vec<WaitId> = unservable.map(|(&id, _)| id).collect();
+        unservable.iter().for_each(|&id| self.cancel_wait(id));
+        unservable
     }
 
     /// Admits waiting requests from the node's own shares in priority order. If a pool has failed open, its requests
@@ -235,15 +237,18 @@ impl LeaseHolder {
     /// Returns a pool's waiting requests that this node can serve itself, in the order in which to serve them.
     fn serving_order(&self, now: BootTime, pool: PoolId) -> Vec<WaitId> {
         let open = self.mode(pool) == DegradedMode::FailOpen;
-        let ids = self.pools.get(pool).into_iter().flat_map(|holding| holding.queue.ids());
-        let here = ids.filter_map(|id| Some((id, self.waiting.get(&id)?)));
-        let here = here.filter(|(_, waiting)| open || self.own_shares.can_ever_admit(&waiting.request));
-        let mut ordered: Vec<_> = here
+        let ids = self.pools.get(pool).into_iter().flat_map(|local_pool| local_pool.queue.ids());
+        let candidates = ids.filter_map(|id| Some((id, self.waiting.get(&id)?)));
+        let candidates = candidates.filter(|(_, waiting)| open || self.own_shares.can_ever_admit(&waiting.request));
+        let mut ordered: Vec<_> = candidates
             .map(|(id, waiting)| {
-                let own = waiting.request.priority.0;
+                let priority = waiting.request.priority.0;
                 let waited_us = now.0.saturating_sub(waiting.since.0);
-                let class =
-                    self.own_shares.order.as_ref().map_or(usize::from(own), |order| order.aged_class(own, waited_us));
+                let class = self
+                    .own_shares
+                    .order
+                    .as_ref()
+                    .map_or(usize::from(priority), |config| config.aged_class(priority, waited_us));
                 (class, waiting.since, id)
             })
             .collect();

@@ -1,16 +1,18 @@
 //! Decides when the next message to the leader can be sent.
 //!
-//! Near the leader, a node has one message in flight, and everything that happens in the meantime is batched into the next. Far from the
-//! leader, that would add up to two round trips to each decision, so an urgent message overtakes the ones in flight.
+//! Near the leader, a node has one message in flight, and everything that happens in the meantime is batched into the
+//! next. Far from the leader, that would add up to two round trips to each decision, so an urgent message overtakes the
+//! ones in flight.
 
 use super::LeaseHolder;
 use crate::time::{BootTime, RENEW_US};
 
-/// The maximum time that a node waits for a reply before it sends everything again. A reply that arrives later is still used, so distance can only
-/// cause a redundant message.
+/// The maximum time that a node waits for a reply before it sends everything again. A reply that arrives later is still
+/// used, so distance can only cause a redundant message.
 const REPLY_TIMEOUT_US: u64 = 2 * RENEW_US;
 
-/// Urgent messages per round trip. Each repeats everything that is unacknowledged, so more messages would mostly add repeats.
+/// Urgent messages per round trip. Each repeats everything that is unacknowledged, so more messages would mostly add
+/// repeats.
 const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 
 /// A message that has no reply yet.
@@ -27,7 +29,8 @@ pub(super) struct SentMessage {
 pub(super) struct Pacing {
     /// The minimum time between urgent messages; `None` if they wait for the previous reply.
     spacing_us: Option<u64>,
-    /// The unacknowledged message that requested slices of pools. These requests are relative, so a repeat would be granted twice.
+    /// The unacknowledged message that requested slices of pools. These requests are relative, so a repeat would be
+    /// granted twice.
     pub(super) lease_requests_in: Option<u64>,
     /// The send time of the newest acknowledged message.
     pub(super) acknowledged_until: BootTime,
@@ -39,7 +42,8 @@ impl LeaseHolder {
         self.pacing.spacing_us = round_trip_us.map(|round_trip_us| round_trip_us / MESSAGES_PER_ROUND_TRIP);
     }
 
-    /// Returns whether a message is to be sent without waiting for a reply: now, or at [`Self::due`] if it overtakes another.
+    /// Returns whether a message is to be sent without waiting for a reply: now, or at [`Self::next_message_due`] if it
+    /// overtakes another.
     pub fn is_urgent(&self) -> bool {
         self.urgent && self.in_flight.is_none_or(|sent| sent.deferrable || self.overtakes_after_us(sent).is_some())
     }

@@ -68,19 +68,19 @@ impl CallerAmounts {
         Self { spend: self.spend.scale(1, parts), requests: self.requests / parts, permits: 0 }
     }
 
-    /// Scales the amount down so that the value selected by `unit` does not exceed `most`. Permits are unchanged.
-    pub(crate) fn scale_to_fit(self, unit: impl Fn(Self) -> u64, most: u64) -> Self {
+    /// Scales the amount down so that the value selected by `unit` does not exceed `max`. Permits are unchanged.
+    pub(crate) fn scale_to_fit(self, unit: impl Fn(Self) -> u64, max: u64) -> Self {
         let units = unit(self);
-        if units <= most {
+        if units <= max {
             return self;
         }
-        Self { spend: self.spend.scale(most, units), requests: scale(self.requests, most, units), ..self }
+        Self { spend: self.spend.scale(max, units), requests: scale(self.requests, max, units), ..self }
     }
 }
 
-/// Scales `units` by the fraction `some / of`.
-pub(super) fn scale(units: u64, some: u64, of: u64) -> u64 {
-    u64::try_from(u128::from(units) * u128::from(some) / u128::from(of.max(1))).unwrap_or(u64::MAX)
+/// Scales `units` by the fraction `numerator / denominator`.
+pub(super) fn scale(units: u64, numerator: u64, denominator: u64) -> u64 {
+    u64::try_from(u128::from(units) * u128::from(numerator) / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
 }
 
 /// Serializes `tokens` always, and the other fields only if they are nonzero.

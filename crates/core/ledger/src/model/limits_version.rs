@@ -17,8 +17,8 @@ impl TenantLimits {
     /// Returns whether these limits match `other`, which has the same version, except for a larger request burst.
     /// Builds from level 6 onward use a larger default burst.
     pub(crate) fn has_larger_burst(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
-        own > others && Self { requests: other.requests, clock: other.clock, ..*self } == *other
+        let [burst, other_burst] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
+        burst > other_burst && Self { requests: other.requests, clock: other.clock, ..*self } == *other
     }
 
     /// Returns the time zone offset from the newer of two copies. The offset can change without a new version.

@@ -23,9 +23,9 @@ pub struct QuotaLimit {
 }
 
 impl QuotaLimit {
-    /// Creates a quota that rejects requests beyond `most`.
-    pub fn hard(most: u64) -> Self {
-        Self { most, soft: false }
+    /// Creates a quota that rejects requests beyond `max`.
+    pub fn hard(max: u64) -> Self {
+        Self { most: max, soft: false }
     }
 }
 
@@ -60,10 +60,10 @@ impl Quotas {
 
     /// Returns an iterator over the configured quotas.
     pub fn iter(&self) -> impl Iterator<Item = (QuotaKind, QuotaLimit)> + '_ {
-        let mut there = self.there;
+        let mut remaining_bits = self.there;
         std::iter::from_fn(move || {
-            let kind = *QuotaKind::ALL.get(there.trailing_zeros() as usize)?;
-            there &= there - 1;
+            let kind = *QuotaKind::ALL.get(remaining_bits.trailing_zeros() as usize)?;
+            remaining_bits &= remaining_bits - 1;
             Some((kind, self.get(kind)?))
         })
     }
@@ -107,8 +107,8 @@ impl<'de> Visitor<'de> for QuotasVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<Quotas, A::Error> {
         let mut quotas = Quotas::default();
-        for (place, kind) in QuotaKind::ALL.into_iter().take(self.0).enumerate() {
-            let limit = values.next_element()?.ok_or_else(|| A::Error::invalid_length(place, &self))?;
+        for (index, kind) in QuotaKind::ALL.into_iter().take(self.0).enumerate() {
+            let limit = values.next_element()?.ok_or_else(|| A::Error::invalid_length(index, &self))?;
             quotas = quotas.with(kind, limit);
         }
         Ok(quotas)

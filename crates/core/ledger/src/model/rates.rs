@@ -68,8 +68,8 @@ impl PoolTerms {
         let limits = self.limits.rates();
         let costs = self.cost(spend).rates();
         let too_many = |kind: usize| {
-            let most = limits[kind].map(|limit| if self.large_requests_go { limit.request_max() } else { limit.burst });
-            Some((Dimension::RATES[kind], most.filter(|&most| costs[kind] > most)?))
+            let max = limits[kind].map(|limit| if self.large_requests_go { limit.request_max() } else { limit.burst });
+            Some((Dimension::RATES[kind], max.filter(|&max| costs[kind] > max)?))
         };
         let none_at_once = self.limits.concurrent.filter(|&limit| limit == 0).map(|_| (Dimension::Concurrent, 0));
         [0, 2, 3].into_iter().find_map(too_many).or(none_at_once).or_else(|| too_many(1))

@@ -46,18 +46,18 @@ impl Spend {
         self.zip_with(other, u64::saturating_sub)
     }
 
-    /// Caps the amount at `most`. Rate limit tokens, quota tokens and cost are each capped separately.
-    pub(crate) fn cap_at(self, most: Self) -> Self {
-        let tokens = self.tokens.min(most.tokens);
-        let in_all = self.quota_tokens().min(most.quota_tokens());
-        let cost_nano_usd = self.cost_nano_usd.min(most.cost_nano_usd);
-        let output_tokens = self.output_tokens.min(most.output_tokens);
-        Self { tokens, cost_nano_usd, extra_tokens: in_all - tokens, output_tokens }
+    /// Caps the amount at `max`. Rate limit tokens, quota tokens and cost are each capped separately.
+    pub(crate) fn cap_at(self, max: Self) -> Self {
+        let tokens = self.tokens.min(max.tokens);
+        let quota_tokens = self.quota_tokens().min(max.quota_tokens());
+        let cost_nano_usd = self.cost_nano_usd.min(max.cost_nano_usd);
+        let output_tokens = self.output_tokens.min(max.output_tokens);
+        Self { tokens, cost_nano_usd, extra_tokens: quota_tokens - tokens, output_tokens }
     }
 
-    /// Scales every field by the fraction `some / of`.
-    pub(super) fn scale(self, some: u64, of: u64) -> Self {
-        let part = |units| super::caller_amounts::scale(units, some, of);
+    /// Scales every field by the fraction `numerator / denominator`.
+    pub(super) fn scale(self, numerator: u64, denominator: u64) -> Self {
+        let part = |units| super::caller_amounts::scale(units, numerator, denominator);
         Self {
             tokens: part(self.tokens),
             cost_nano_usd: part(self.cost_nano_usd),
@@ -66,12 +66,12 @@ impl Spend {
         }
     }
 
-    fn zip_with(self, other: Self, work: fn(u64, u64) -> u64) -> Self {
+    fn zip_with(self, other: Self, op: fn(u64, u64) -> u64) -> Self {
         Self {
-            tokens: work(self.tokens, other.tokens),
-            cost_nano_usd: work(self.cost_nano_usd, other.cost_nano_usd),
-            extra_tokens: work(self.extra_tokens, other.extra_tokens),
-            output_tokens: work(self.output_tokens, other.output_tokens),
+            tokens: op(self.tokens, other.tokens),
+            cost_nano_usd: op(self.cost_nano_usd, other.cost_nano_usd),
+            extra_tokens: op(self.extra_tokens, other.extra_tokens),
+            output_tokens: op(self.output_tokens, other.output_tokens),
         }
     }
 }

@@ -181,9 +181,9 @@ impl TimedValue {
             Self::InputTokens(limit) => limits.input_tokens = limit,
             Self::OutputTokens(limit) => limits.output_tokens = limit,
             Self::Concurrent(limit) => limits.concurrent = limit,
-            Self::Quota(kind, most) => {
-                let soft = limits.quotas.get(kind).is_some_and(|own| own.soft);
-                limits.quotas = limits.quotas.with(kind, most.map(|most| QuotaLimit { most, soft }));
+            Self::Quota(kind, max) => {
+                let soft = limits.quotas.get(kind).is_some_and(|current| current.soft);
+                limits.quotas = limits.quotas.with(kind, max.map(|max| QuotaLimit { most: max, soft }));
             }
             Self::Weight(_) | Self::Priority(_) => {}
         }

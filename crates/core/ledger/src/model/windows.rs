@@ -86,19 +86,19 @@ impl LocalClock {
 
 impl TenantLimits {
     /// Returns the tenant's quota windows, given the cluster's windows.
-    pub fn windows(&self, group: Windows) -> Windows {
-        let goes_by_hours = || self.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
+    pub fn windows(&self, cluster_windows: Windows) -> Windows {
+        let has_hourly_quota = || self.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
         match self.clock {
-            Some(clock) => group.with_offset(clock.ahead),
-            None if goes_by_hours() => group,
-            None => Windows { quarter: 0, ..group },
+            Some(clock) => cluster_windows.with_offset(clock.ahead),
+            None if has_hourly_quota() => cluster_windows,
+            None => Windows { quarter: 0, ..cluster_windows },
         }
     }
 }
 
 /// Returns the first day of a window that is at least one day long.
-fn first_day(of: QuotaWindow, window: u64) -> u64 {
-    match of {
+fn first_day(period: QuotaWindow, window: u64) -> u64 {
+    match period {
         QuotaWindow::Week => (window * 7).saturating_sub(FIRST_WEEKDAY),
         QuotaWindow::Month => months::first_day(window),
         QuotaWindow::Hour | QuotaWindow::Day | QuotaWindow::Total => window,

@@ -4,7 +4,7 @@
 //! the next request finds capacity. A half-full bucket refills as fast as an empty bucket, so the full rate is still
 //! used. Nodes keep their slices of the remaining half, so other requests do not need the leader.
 //!
-//! [`Priority::BATCH`]: crate::model::Priority::GAPS
+//! [`Priority::BATCH`]: crate::model::Priority::BATCH
 
 use crate::entry::Request;
 use crate::model::{ByRate, PoolTerms, Spend, TenantLimits};

@@ -71,11 +71,11 @@ impl PoolForecast {
         let level = self.level.rates();
         let out = self.outstanding.rates();
         let burst = self.burst.rates();
-        let is_there = |(kind, units): (usize, u64)| {
+        let is_available = |(kind, units): (usize, u64)| {
             let is_large = self.terms.limits.rates()[kind].is_some_and(|limit| limit.admits_above_burst(units, rules));
             units <= level[kind] || is_large && out[kind] == 0 && level[kind] >= burst[kind]
         };
-        cost.permits <= self.level.permits && cost.rates().into_iter().enumerate().all(is_there)
+        cost.permits <= self.level.permits && cost.rates().into_iter().enumerate().all(is_available)
     }
 
     fn take(&mut self, amounts: Amounts) {
@@ -92,8 +92,8 @@ impl<'a> Forecast<'a> {
     fn pool(&mut self, id: PoolId) -> Option<&mut PoolForecast> {
         match self.pools.entry(id) {
             Entry::Occupied(known) => Some(known.into_mut()),
-            Entry::Vacant(place) => {
-                Some(place.insert(PoolForecast::new(self.state.pools.get(&id)?, self.stamp, self.state.active_rules())))
+            Entry::Vacant(entry) => {
+                Some(entry.insert(PoolForecast::new(self.state.pools.get(&id)?, self.stamp, self.state.active_rules())))
             }
         }
     }
@@ -162,14 +162,14 @@ impl<'a> Forecast<'a> {
     /// All slices together stay within half of the burst size and three quarters of the permits. The rest remains
     /// available for requests that no slice covers.
     fn take_slice(&mut self, id: PoolId, requested: Amounts) -> Amounts {
-        let is_resting = self.state.pools.get(&id).is_some_and(Pool::is_backing_off);
-        let Some(pool) = self.pool(id).filter(|pool| pool.usable && !is_resting) else { return Amounts::default() };
-        let room = pool.burst.zip_with(pool.outstanding, |burst, out| (burst / 2).saturating_sub(out));
+        let is_backing_off = self.state.pools.get(&id).is_some_and(Pool::is_backing_off);
+        let Some(pool) = self.pool(id).filter(|pool| pool.usable && !is_backing_off) else { return Amounts::default() };
+        let headroom = pool.burst.zip_with(pool.outstanding, |burst, out| (burst / 2).saturating_sub(out));
         let permits = requested
             .permits
             .min(pool.level.permits / 2)
             .min((pool.burst.permits - pool.burst.permits / 4).saturating_sub(pool.outstanding.permits));
-        let amounts = Amounts { permits, ..requested.zip_with(pool.level, u64::min).zip_with(room, u64::min) };
+        let amounts = Amounts { permits, ..requested.zip_with(pool.level, u64::min).zip_with(headroom, u64::min) };
         pool.take(amounts);
         amounts
     }
@@ -191,13 +191,13 @@ impl Policy {
         forecast: &mut Forecast<'_>,
         lease_requests: Vec<(LeaseId, LeaseRequest)>,
     ) {
-        for (who, request) in lease_requests {
+        for (lease_id, request) in lease_requests {
             if self.has_waiters(forecast.state, request.pool) {
                 continue;
             }
             let amounts = forecast.take_slice(request.pool, request.amounts);
             if amounts != Amounts::default() {
-                plan.ops.push(Op::Grant { who, pool: request.pool, amounts });
+                plan.ops.push(Op::Grant { who: lease_id, pool: request.pool, amounts });
             }
         }
     }

@@ -73,12 +73,12 @@ impl Config {
         if priority == Priority::BATCH.0 {
             return usize::from(self.levels.max(1));
         }
-        let own = usize::from(priority).min(usize::from(self.levels.max(1)) - 1);
-        if own == 0 || self.aging_us == 0 {
-            return own;
+        let original_class = usize::from(priority).min(usize::from(self.levels.max(1)) - 1);
+        if original_class == 0 || self.aging_us == 0 {
+            return original_class;
         }
         let steps = usize::try_from(waited_us / self.aging_us).unwrap_or(usize::MAX);
-        own.saturating_sub(steps).max(1)
+        original_class.saturating_sub(steps).max(1)
     }
 
     fn class_weight(&self, class: usize) -> u64 {
@@ -124,10 +124,10 @@ struct Peer {
 }
 
 impl Peer {
-    fn new(who: LeaseId, last_contact: BootTime) -> Self {
+    fn new(lease_id: LeaseId, last_contact: BootTime) -> Self {
         let windows = Windows::default();
         Self {
-            who,
+            who: lease_id,
             last_contact,
             number: 0,
             windows,
@@ -139,7 +139,7 @@ impl Peer {
 
     /// Drops the rejections that no message in flight can still refer to. The first entries are the oldest.
     fn prune_rejections(&mut self, now: BootTime) {
-        while self.refused.first_key_value().is_some_and(|(_, (refused, _))| now.0 > refused.0 + LEASE_US) {
+        while self.refused.first_key_value().is_some_and(|(_, (rejected_at, _))| now.0 > rejected_at.0 + LEASE_US) {
             self.refused.pop_first();
         }
     }
@@ -241,8 +241,8 @@ impl Policy {
         for (&pool, queue) in by_pool {
             queue.age(now, &self.config);
             if let Some(placer) = Placer::new(state, pool, &plan.ended) {
-                let most = reserves_max.saturating_sub(plan.reserves.len());
-                for (waiter, replica) in placer.serve(queue, (now, &self.config), forecast, most) {
+                let max_requests = reserves_max.saturating_sub(plan.reserves.len());
+                for (waiter, replica) in placer.serve(queue, (now, &self.config), forecast, max_requests) {
                     places.remove(&(waiter.node, waiter.seq));
                     plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, Some(replica));
                 }
@@ -335,48 +335,55 @@ impl Policy {
 
     /// Processes a node's message by adding its report to the log entry and its waiting requests to the queues.
     fn receive(&mut self, now: BootTime, state: &State, contact: NodeMessage, plan: &mut Plan) {
-        let who = contact.who;
-        let peer = self.peers.entry(who.node).or_insert_with(|| Peer::new(who, now));
+        let lease_id = contact.who;
+        let peer = self.peers.entry(lease_id.node).or_insert_with(|| Peer::new(lease_id, now));
         // The requests of an earlier process are no longer waiting.
-        if who.incarnation > peer.who.incarnation {
-            *peer = Peer::new(who, now);
-            self.drop_node(who.node);
+        if lease_id.incarnation > peer.who.incarnation {
+            *peer = Peer::new(lease_id, now);
+            self.drop_node(lease_id.node);
         }
         let mut is_newest = false;
-        if let Some(peer) = self.peers.get_mut(&who.node) {
-            peer.who = peer.who.max(who);
+        if let Some(peer) = self.peers.get_mut(&lease_id.node) {
+            peer.who = peer.who.max(lease_id);
             peer.last_contact = now;
             peer.windows = contact.windows;
             peer.prune_rejections(now);
-            is_newest = peer.who == who && contact.number > peer.number;
+            is_newest = peer.who == lease_id && contact.number > peer.number;
             if is_newest {
                 peer.number = contact.number;
                 peer.recalled = contact.recalled;
             }
         }
-        for waiter in self.queues.take_aside(who.node) {
+        for waiter in self.queues.take_aside(lease_id.node) {
             self.requeue(Waiter { known_since: now, ..waiter });
         }
         for end in &contact.report.ends {
-            self.remove_waiter(who.node, end.seq);
-            plan.ended.extend(state.assigned_replica(who, end.seq).map(|_| (who.node, who.incarnation, end.seq)));
+            self.remove_waiter(lease_id.node, end.seq);
+            plan.ended.extend(
+                state.assigned_replica(lease_id, end.seq).map(|_| (lease_id.node, lease_id.incarnation, end.seq)),
+            );
         }
         for pool in &contact.report.pools {
-            plan.touched.insert((who.node, pool.pool));
+            plan.touched.insert((lease_id.node, pool.pool));
         }
         for request in &contact.lease_requests {
-            plan.touched.insert((who.node, request.pool));
+            plan.touched.insert((lease_id.node, request.pool));
         }
         // An old message could re-add requests that have since left. Its report is still safe to apply, because
         // counters only grow.
         if is_newest {
             for request in contact.queued {
-                self.enqueue(now, state, who.node, request, plan);
+                self.enqueue(now, state, lease_id.node, request, plan);
             }
-            plan.slices.extend(contact.slices.into_iter().map(|slice| (who, slice)));
+            plan.slices.extend(contact.slices.into_iter().map(|slice| (lease_id, slice)));
         }
-        plan.contacts.push(ReceivedMessage { op: plan.ops.len(), who, number: contact.number, sent: contact.sent });
-        plan.ops.push(Op::Contact { who, report: contact.report });
+        plan.contacts.push(ReceivedMessage {
+            op: plan.ops.len(),
+            who: lease_id,
+            number: contact.number,
+            sent: contact.sent,
+        });
+        plan.ops.push(Op::Contact { who: lease_id, report: contact.report });
     }
 
     /// Adds a request from a node to its pool's queue, unless it is already queued or decided.
@@ -395,8 +402,8 @@ impl Policy {
             plan.touched.insert((node, request.pool));
             return;
         }
-        if let Some((_, refused)) = self.peers.get(&node).and_then(|peer| peer.refused.get(&seq)) {
-            plan.repeated_refusals.push((node, seq, refused.clone()));
+        if let Some((_, rejection)) = self.peers.get(&node).and_then(|peer| peer.refused.get(&seq)) {
+            plan.repeated_refusals.push((node, seq, rejection.clone()));
             return;
         }
         for limits in batch_requests::demand_tenants(&request) {
@@ -446,20 +453,20 @@ impl Policy {
 
     /// Expires the leases that were not renewed, and drops the requests of unresponsive nodes.
     fn drop_unresponsive(&mut self, now: BootTime, stamp: Stamp, state: &State, plan: &mut Plan) {
-        let silent: Vec<NodeId> = self
+        let expired: Vec<NodeId> = self
             .peers
             .iter()
             .filter(|(_, peer)| now.0 > peer.last_contact.0 + LEASE_US)
             .map(|(&node, _)| node)
             .collect();
-        for node in silent {
+        for node in expired {
             self.peers.remove(&node);
             self.drop_node(node);
         }
         // A grant to a dead node would waste capacity, and would tie up a permit for the maximum request duration.
-        let quiet = self.peers.iter().filter(|(_, peer)| now.0 > peer.last_contact.0 + NODE_TIMEOUT_US);
-        quiet.for_each(|(&node, _)| self.queues.set_aside(node));
-        plan.ops.extend(state.due_expiries(stamp).map(|who| Op::Expire { who }));
+        let unresponsive = self.peers.iter().filter(|(_, peer)| now.0 > peer.last_contact.0 + NODE_TIMEOUT_US);
+        unresponsive.for_each(|(&node, _)| self.queues.set_aside(node));
+        plan.ops.extend(state.due_expiries(stamp).map(|lease_id| Op::Expire { who: lease_id }));
         if state.has_lost_permits_due(stamp) {
             plan.ops.push(Op::FreeLost);
         }
@@ -467,17 +474,17 @@ impl Policy {
 }
 
 impl Plan {
-    fn reserve(&mut self, who: Option<LeaseId>, waiter: Waiter, replica: Option<ReplicaId>) {
-        let Some(who) = who else { return };
+    fn reserve(&mut self, lease_id: Option<LeaseId>, waiter: Waiter, replica: Option<ReplicaId>) {
+        let Some(lease_id) = lease_id else { return };
         self.touched.insert((waiter.node, waiter.request.pool));
         let Request { pool, spend, ref tenants, .. } = waiter.request;
         let seq = waiter.seq;
         let tenants = tenants.clone();
         let op = match replica.zip(waiter.request.replica.clone()) {
-            Some((replica, need)) => Op::Place { who, seq, pool, spend, tenants, replica, need },
-            None => Op::Reserve { who, seq, pool, spend, tenants },
+            Some((replica, need)) => Op::Place { who: lease_id, seq, pool, spend, tenants, replica, need },
+            None => Op::Reserve { who: lease_id, seq, pool, spend, tenants },
         };
-        self.reserves.push((self.ops.len(), who, waiter));
+        self.reserves.push((self.ops.len(), lease_id, waiter));
         self.ops.push(op);
     }
 }

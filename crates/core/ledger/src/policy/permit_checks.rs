@@ -1,12 +1,13 @@
 //! Makes sure that a concurrency limit rejects a request only for requests that really are still running.
 //!
-//! A client can receive a response from one node and send its next request to another before the first node's report reaches the
-//! leader. So before the limit rejects a request, the nodes that hold its permits confirm that they have reported everything: the leader
-//! sends them a new recall number, and they echo it in their next message. That message was written after the request arrived, so it
-//! contains the end of every request that completed earlier. The request is then decided again, and that decision is final.
+//! A client can receive a response from one node and send its next request to another before the first node's report
+//! reaches the leader. So before the limit rejects a request, the nodes that hold its permits confirm that they have
+//! reported everything: the leader sends them a new recall number, and they echo it in their next message. That message
+//! was written after the request arrived, so it contains the end of every request that completed earlier. The request
+//! is then decided again, and that decision is final.
 //!
-//! All requests that are parked in one round share one check. No check is needed if only the request's own node holds permits, because
-//! a node reports ends no later than new requests.
+//! All requests that are parked in one round share one check. No check is needed if only the request's own node holds
+//! permits, because a node reports ends no later than new requests.
 
 use super::queue::Waiter;
 use super::{Plan, Policy};
@@ -16,7 +17,8 @@ use crate::state::State;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum time that a check waits for an unresponsive node. It takes at most 2.5 round trips, so this covers 400 ms.
+/// The maximum time that a check waits for an unresponsive node. It takes at most 2.5 round trips, so this covers 400
+/// ms.
 const CHECK_TIMEOUT_US: u64 = 1_000_000;
 
 /// Requests that are parked until other nodes have reported.
@@ -85,8 +87,9 @@ impl PermitChecks {
 }
 
 impl Policy {
-    /// Returns the scope of a limit whose free permits a new request must not take, because parked requests need them. Otherwise a
-    /// client could hold two permits, one for a request whose end is still unreported, and a parked request would be rejected for it.
+    /// Returns the scope of a limit whose free permits a new request must not take, because parked requests need them.
+    /// Otherwise a client could hold two permits, one for a request whose end is still unreported, and a parked request
+    /// would be rejected for it.
     pub(super) fn limit_in_check(&self, state: &State, request: &Request) -> Option<Scope> {
         let in_check = |limits: &&TenantLimits| self.permit_checks.counts.contains_key(&limits.scope);
         let mut limits = request.tenants.iter().filter(in_check);
@@ -97,8 +100,8 @@ impl Policy {
     fn has_permits_for_all(&self, state: &State, limits: &TenantLimits) -> bool {
         let permits = self.queued_demand.get(&limits.scope).map_or(0, |queued| queued.permits);
         let wanted = CallerAmounts { permits, ..CallerAmounts::default() };
-        let refusal = state.rejecting_limit(limits, wanted, CallerAmounts::default(), state.stamp());
-        !matches!(refusal, Some((Dimension::Concurrent, _)))
+        let rejection = state.rejecting_limit(limits, wanted, CallerAmounts::default(), state.stamp());
+        !matches!(rejection, Some((Dimension::Concurrent, _)))
     }
 
     /// Starts the checks for the requests that were parked in this round. `rejected` lists the round's concurrency
@@ -146,7 +149,8 @@ impl Policy {
         self.permit_checks.checks = checks;
     }
 
-    /// Returns the requests of completed checks to their queues. A concurrency limit's decision on them in this round is final.
+    /// Returns the requests of completed checks to their queues. A concurrency limit's decision on them in this round
+    /// is final.
     pub(super) fn finish_permit_checks(&mut self, now: BootTime, plan: &mut Plan) {
         for check in &mut self.permit_checks.checks {
             let is_late = now.0 >= check.started.0 + CHECK_TIMEOUT_US;

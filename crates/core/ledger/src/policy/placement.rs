@@ -59,38 +59,44 @@ impl<'a> Placer<'a> {
         let candidate = |row: &'a ReplicaRow| Candidate { row, room: row.capacity(&set.terms), lead: row.lead };
         let mut replicas: BTreeMap<_, _> = set.ready().map(|(id, row)| (id, candidate(row))).collect();
         for key in ended {
-            let of_pool = state.replicas.placed.get(key).filter(|(of, _)| *of == pool);
+            let of_pool = state.replicas.placed.get(key).filter(|(placed_pool, _)| *placed_pool == pool);
             let Some(replica) = of_pool.and_then(|(_, id)| replicas.get_mut(id)) else { continue };
-            replica.row.placements.get(key).into_iter().for_each(|one| replica.room.remove(one.held_tokens));
+            replica
+                .row
+                .placements
+                .get(key)
+                .into_iter()
+                .for_each(|placement| replica.room.remove(placement.held_tokens));
         }
         let guaranteed = set.guaranteed_percents(state.windows().quarter).into_iter();
         let teams = guaranteed.map(|(team, percent)| (team, TeamUse { percent, ..TeamUse::default() })).collect();
         let mut placer = Self { set, replicas, teams };
         if !placer.teams.is_empty() {
             let running = set.ready().flat_map(|(_, row)| &row.placements).filter(|(key, _)| !ended.contains(key));
-            running.for_each(|(_, one)| placer.add_team_usage(one.team, one.held_tokens));
+            running.for_each(|(_, placement)| placer.add_team_usage(placement.team, placement.held_tokens));
         }
         Some(placer)
     }
 
-    /// Removes up to `most` requests from the queue to run in this round, and returns each request with its replica.
+    /// Removes up to `max_requests` requests from the queue to run in this round, and returns each request with its
+    /// replica.
     pub(super) fn serve(
         mut self,
         queue: &mut Queue,
         (now, config): (BootTime, &Config),
         forecast: &mut Forecast<'_>,
-        most: usize,
+        max_requests: usize,
     ) -> Vec<(Waiter, ReplicaId)> {
         let mut served = Vec::new();
-        let mut passed = Vec::new();
-        while served.len() < most {
-            let owed = self.next_guaranteed(queue);
-            let Some(next) = owed.or_else(|| queue.head(config)) else { break };
+        let mut skipped = Vec::new();
+        while served.len() < max_requests {
+            let guaranteed = self.next_guaranteed(queue);
+            let Some(next) = guaranteed.or_else(|| queue.head(config)) else { break };
             let Some(need) = next.request.replica.clone() else { break };
             let node = next.node;
             let seq = next.seq;
-            let is_owed = owed.is_some();
-            match self.choose(next, &need, now, is_owed || passed.len() >= SKIPPED_MAX) {
+            let is_owed = guaranteed.is_some();
+            match self.choose(next, &need, now, is_owed || skipped.len() >= SKIPPED_MAX) {
                 Choice::Full => break,
                 Choice::Go(_) if forecast.should_defer(&next.request) => break,
                 Choice::Go(_) if !forecast.take(next.request.pool, next.request.spend) => break,
@@ -103,11 +109,11 @@ impl<'a> Placer<'a> {
                 // Keep the capacity that becomes free on that replica for this request.
                 Choice::WaitFor(id) => {
                     self.take(id, &need);
-                    passed.extend(queue.remove(node, seq));
+                    skipped.extend(queue.remove(node, seq));
                 }
             }
         }
-        for waiter in passed {
+        for waiter in skipped {
             queue.push(Waiter { passed_since: waiter.passed_since.or(Some(now)), ..waiter });
         }
         served
@@ -119,12 +125,12 @@ impl<'a> Placer<'a> {
         if self.teams.is_empty() {
             return None;
         }
-        let rooms = || self.replicas.values().map(|replica| replica.room);
-        let slots: u64 = rooms().map(|room| room.slots).sum();
-        let kv_tokens: Option<u64> = rooms().map(|room| room.kv_tokens).sum();
+        let capacities = || self.replicas.values().map(|replica| replica.room);
+        let slots: u64 = capacities().map(|capacity| capacity.slots).sum();
+        let kv_tokens: Option<u64> = capacities().map(|capacity| capacity.kv_tokens).sum();
         let below = self.teams.iter().filter_map(|(&team, used)| {
-            let of_memory = kv_tokens.map_or(0, |all| used.held_tokens * 10_000 / all.max(1));
-            let percent_of_part = (used.running * 10_000 / slots.max(1)).max(of_memory) / used.percent.max(1);
+            let memory_usage = kv_tokens.map_or(0, |total| used.held_tokens * 10_000 / total.max(1));
+            let percent_of_part = (used.running * 10_000 / slots.max(1)).max(memory_usage) / used.percent.max(1);
             Some((percent_of_part, queue.first_of_team(team).filter(|_| percent_of_part < 100)?))
         });
         below.min_by_key(|(used, _)| *used).map(|(_, waiter)| waiter)
@@ -136,33 +142,36 @@ impl<'a> Placer<'a> {
         let mut free = None;
         let mut full = None;
         for (&id, replica) in allowed {
-            let to_read = need.prompt_tokens - replica.row.cached_tokens(need);
+            let uncached = need.prompt_tokens - replica.row.cached_tokens(need);
             // Balance the replicas with conversations that are new to them, because those are the cheapest to move.
-            let lead = if need.continues && to_read * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
-            let cost = (to_read.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, to_read);
+            let lead = if need.continues && uncached * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
+            let cost = (uncached.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, uncached);
             let best = if replica.room.can_admit(need.tokens()) { &mut free } else { &mut full };
             *best = Some(best.map_or(cost, |known: (u64, ReplicaId, u64)| known.min(cost)));
         }
-        let Some((cost, id, to_read)) = free else { return Choice::Full };
-        let Some((_, warm, to_read_there)) = full.filter(|&(there, ..)| there < cost && !goes_first) else {
+        let Some((cost, id, uncached)) = free else { return Choice::Full };
+        let Some((_, warm, warm_uncached)) = full.filter(|&(warm_cost, ..)| warm_cost < cost && !goes_first) else {
             return Choice::Go(id);
         };
         // Reprocessing a prompt also delays the replica's other requests. The lower this request's priority, the more
         // their delay counts.
         let others = self.replicas[&id].room.running * u64::from(waiter.request.priority.0.min(8)) / 8;
-        let saved_us = self.set.terms.prefill_us(to_read.saturating_sub(to_read_there)).saturating_mul(1 + others);
+        let saved_us = self.set.terms.prefill_us(uncached.saturating_sub(warm_uncached)).saturating_mul(1 + others);
         let passed_us = waiter.passed_since.map_or(0, |since| now.0.saturating_sub(since.0));
         let wait_us = passed_us.saturating_add(self.wait_us(self.replicas[&warm].room, need));
         if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Go(id) }
     }
 
     /// Estimates the time until enough requests complete on a full replica.
-    fn wait_us(&self, room: ReplicaCapacity, need: &ReplicaNeed) -> u64 {
-        let running = room.running.max(1);
-        let short = room.kv_tokens.map_or(0, |most| (room.held_tokens + need.tokens()).saturating_sub(most));
-        let ends = (running + 1).saturating_sub(room.slots).max(short.div_ceil((room.held_tokens / running).max(1)));
-        let at_once = running.min(room.slots).max(1);
-        self.set.averages().request_us().map_or(u64::MAX, |took_us| took_us.saturating_mul(ends) / at_once)
+    fn wait_us(&self, capacity: ReplicaCapacity, need: &ReplicaNeed) -> u64 {
+        let running = capacity.running.max(1);
+        let missing_tokens =
+            capacity.kv_tokens.map_or(0, |kv_tokens| (capacity.held_tokens + need.tokens()).saturating_sub(kv_tokens));
+        let completions = (running + 1)
+            .saturating_sub(capacity.slots)
+            .max(missing_tokens.div_ceil((capacity.held_tokens / running).max(1)));
+        let concurrency = running.min(capacity.slots).max(1);
+        self.set.averages().request_us().map_or(u64::MAX, |took_us| took_us.saturating_mul(completions) / concurrency)
     }
 
     fn take(&mut self, id: ReplicaId, need: &ReplicaNeed) {

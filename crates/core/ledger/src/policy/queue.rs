@@ -153,8 +153,8 @@ impl Queue {
 
     /// Returns the team's highest-priority request that is waiting for a replica.
     pub(super) fn first_of_team(&self, team: Scope) -> Option<&Waiter> {
-        let &(of, _, (_, node, seq)) = self.of_teams.range((team, 0, QueuePosition::default())..).next()?;
-        self.get(node, seq).filter(|_| of == team)
+        let &(found_team, _, (_, node, seq)) = self.of_teams.range((team, 0, QueuePosition::default())..).next()?;
+        self.get(node, seq).filter(|_| found_team == team)
     }
 
     /// Returns the next request to serve under the configured discipline.
@@ -189,7 +189,7 @@ impl Queue {
             .take(usize::from(priority))
             .filter(|class| class.length > 0 && class.owns.trailing_zeros() < u32::from(priority))
             .flat_map(|class| class.tenants.values())
-            .any(|queue| queue.waiters.values().next().is_some_and(|&own| own < priority))
+            .any(|queue| queue.waiters.values().next().is_some_and(|&original_priority| original_priority < priority))
     }
 
     /// Returns the earliest time at which the leader received a waiting request in a higher class than `class`. Only
@@ -232,23 +232,23 @@ impl Queue {
                 // due, which means that no later request with that priority is due either.
                 let mut seen = 0;
                 let mut settled = 0;
-                for (&(since, node, seq), &own) in &queue.waiters {
-                    let aged = config.aged_class(own, now.0.saturating_sub(since.0));
-                    let bit = priority_bit(own);
+                for (&(since, node, seq), &original_priority) in &queue.waiters {
+                    let aged = config.aged_class(original_priority, now.0.saturating_sub(since.0));
+                    let bit = priority_bit(original_priority);
                     if aged < class {
                         overdue.push((node, seq, aged));
-                    } else if own < 63 {
+                    } else if original_priority < 63 {
                         settled |= bit;
                         at_end |= if aged <= TOP_AGED_CLASS { bit } else { 0 };
                     }
                     // Among requests with the same original priority, the first has waited longest.
                     if seen & bit == 0 {
                         seen |= bit;
-                        let most = reached.entry(own).or_insert(aged);
-                        *most = aged.min(*most);
+                        let best_class = reached.entry(original_priority).or_insert(aged);
+                        *best_class = aged.min(*best_class);
                         firsts.extend((class > TOP_AGED_CLASS).then_some((
                             *tenant,
-                            own,
+                            original_priority,
                             aged.min(class),
                             (since, node, seq),
                         )));
@@ -266,11 +266,11 @@ impl Queue {
         // Tenants with the same priority must take turns, even if one tenant's backlog has aged. So promote the first
         // request of every other tenant along with the aged requests.
         firsts.sort_unstable();
-        firsts.dedup_by_key(|(tenant, own, ..)| (*tenant, *own));
-        for (tenant, own, class, (_, node, seq)) in firsts {
-            let along = reached.get(&own).copied().unwrap_or(class);
-            if along < class && !self.classes[TOP_AGED_CLASS].contains(tenant, own) {
-                overdue.push((node, seq, along));
+        firsts.dedup_by_key(|(tenant, original_priority, ..)| (*tenant, *original_priority));
+        for (tenant, original_priority, class, (_, node, seq)) in firsts {
+            let target_class = reached.get(&original_priority).copied().unwrap_or(class);
+            if target_class < class && !self.classes[TOP_AGED_CLASS].contains(tenant, original_priority) {
+                overdue.push((node, seq, target_class));
             }
         }
         for (node, seq, class) in overdue {
@@ -305,52 +305,52 @@ fn priority_bit(priority: u8) -> u64 {
 }
 
 impl PriorityClass {
-    fn update_totals(&mut self, waiter: &Waiter, work: fn(u64, u64) -> u64) {
+    fn update_totals(&mut self, waiter: &Waiter, op: fn(u64, u64) -> u64) {
         let units = waiter.request.spend.rates(1);
-        self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = work(*known, units));
+        self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = op(*known, units));
     }
 
-    /// Returns whether the tenant has a request in this class with the original priority `own`.
-    fn contains(&self, tenant: Option<Scope>, own: u8) -> bool {
-        self.tenants.get(&tenant).is_some_and(|queue| queue.waiters.values().any(|&known| known == own))
+    /// Returns whether the tenant has a request in this class with the given original priority.
+    fn contains(&self, tenant: Option<Scope>, original_priority: u8) -> bool {
+        self.tenants.get(&tenant).is_some_and(|queue| queue.waiters.values().any(|&known| known == original_priority))
     }
 
     fn add(&mut self, waiter: &Waiter) {
         let tenant = waiter.request.tenant;
-        let own = waiter.request.priority.0;
-        let place = waiter.position();
-        self.owns = priority_bit(own) | if self.length == 0 { 0 } else { self.owns };
+        let original_priority = waiter.request.priority.0;
+        let position = waiter.position();
+        self.owns = priority_bit(original_priority) | if self.length == 0 { 0 } else { self.owns };
         self.length += 1;
         self.update_totals(waiter, u64::saturating_add);
         // A returning tenant gets no credit for the time that it was idle.
         let queue =
             self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start: self.virtual_now });
         let first = queue.first();
-        queue.waiters.insert(place, own);
+        queue.waiters.insert(position, original_priority);
         match first {
-            Some(first) if first < place => return,
+            Some(first) if first < position => return,
             Some(first) => _ = self.order.remove(&(queue.start, first)),
             None if queue.start > self.virtual_now => _ = self.resting.remove(&(queue.start, tenant)),
             None => {}
         }
-        self.order.insert((queue.start, place));
+        self.order.insert((queue.start, position));
     }
 
     /// Removes a request. If it was `served`, its weight advances the tenant's start tag, so that tenants that have
     /// received less service go first.
     fn take(&mut self, waiter: &Waiter, served: Option<u64>) {
         let tenant = waiter.request.tenant;
-        let place = waiter.position();
+        let position = waiter.position();
         self.length -= 1;
         self.update_totals(waiter, u64::saturating_sub);
         let Entry::Occupied(mut entry) = self.tenants.entry(tenant) else { return };
         let queue = entry.get_mut();
-        let was_first = queue.first() == Some(place);
-        queue.waiters.remove(&place);
+        let was_first = queue.first() == Some(position);
+        queue.waiters.remove(&position);
         if !was_first {
             return;
         }
-        self.order.remove(&(queue.start, place));
+        self.order.remove(&(queue.start, position));
         if let Some(weight) = served {
             (self.virtual_now, queue.start) = (queue.start, queue.start.saturating_add(weight));
         }
@@ -373,7 +373,7 @@ impl PriorityClass {
 
 impl TenantQueue {
     fn first(&self) -> Option<QueuePosition> {
-        self.waiters.first_key_value().map(|(&place, _)| place)
+        self.waiters.first_key_value().map(|(&position, _)| position)
     }
 }
 

@@ -118,7 +118,7 @@ impl Policy {
     /// Proposes the requested caller slices for limits that have plenty of capacity left.
     pub(super) fn lend(&mut self, plan: &mut Plan, stamp: Stamp, state: &State) {
         let mut taken: BTreeMap<Scope, CallerAmounts> = BTreeMap::new();
-        for (who, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slices) {
+        for (lease_id, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slices) {
             if tenants.iter().any(|limits| self.recalls.is_open(limits.scope)) {
                 continue;
             }
@@ -138,8 +138,8 @@ impl Policy {
                     let taken = taken.entry(limits.scope).or_default();
                     *taken = taken.saturating_add(amounts);
                 }
-                plan.lends.push((plan.ops.len(), who, seq));
-                plan.ops.push(Op::Lend { who, seq, amounts, tenants });
+                plan.lends.push((plan.ops.len(), lease_id, seq));
+                plan.ops.push(Op::Lend { who: lease_id, seq, amounts, tenants });
             }
         }
     }

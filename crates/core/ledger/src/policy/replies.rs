@@ -47,20 +47,20 @@ impl Policy {
         let mut replies = PendingReplies::new();
         self.acknowledge(state, &plan.contacts, applied, &mut replies);
 
-        let mut over = ConcurrencyRejections { checked: plan.checked, unchecked: Vec::new() };
+        let mut concurrency_rejections = ConcurrencyRejections { checked: plan.checked, unchecked: Vec::new() };
 
         // Decide the proposed reservations, first for individual requests and then for caller slices.
-        for (op, who, waiter) in plan.reserves {
+        for (op, lease_id, waiter) in plan.reserves {
             let outcome = applied.outcomes.get(op).cloned().unwrap_or(Outcome::Short);
             if matches!(outcome, Outcome::Reserved(_)) {
                 self.record_inversion(plan.planned, &waiter);
             }
-            self.decide(state, who, waiter, outcome, &mut over, &mut replies);
+            self.decide(state, lease_id, waiter, outcome, &mut concurrency_rejections, &mut replies);
         }
-        for (op, who, seq) in plan.lends {
+        for (op, lease_id, seq) in plan.lends {
             if let Some(Outcome::Reserved(hold)) = applied.outcomes.get(op).cloned() {
-                let granted = LeaderDecision::Granted { epoch: who.epoch, hold, position: None, aged: false };
-                replies.entry(who.node).or_default().decisions.push((seq, granted));
+                let granted = LeaderDecision::Granted { epoch: lease_id.epoch, hold, position: None, aged: false };
+                replies.entry(lease_id.node).or_default().decisions.push((seq, granted));
             }
         }
         // A reply can be lost, so repeat each grant until its node has started the request.
@@ -70,16 +70,16 @@ impl Policy {
         }
 
         // If a tenant's limit rejects a newly queued request, reject it now instead of after its wait.
-        self.reject_new(state, &plan.new_requests, &mut over, &mut replies);
-        for (scope, waiter) in self.start_permit_checks(plan.planned, state, over.unchecked) {
+        self.reject_new(state, &plan.new_requests, &mut concurrency_rejections, &mut replies);
+        for (scope, waiter) in self.start_permit_checks(plan.planned, state, concurrency_rejections.unchecked) {
             self.release_demand(&waiter.request);
             let decision = build_rejection(state, scope, Dimension::Concurrent, Retry::OnRelease);
             replies.entry(waiter.node).or_default().decisions.push((waiter.seq, decision));
         }
         self.shorten_permit_checks(state);
         self.record_rejections(plan.planned, &replies);
-        for (node, seq, refused) in plan.repeated_refusals {
-            replies.entry(node).or_default().decisions.push((seq, refused));
+        for (node, seq, rejection) in plan.repeated_refusals {
+            replies.entry(node).or_default().decisions.push((seq, rejection));
         }
 
         // Add the pool updates and the recalls that each node needs.
@@ -92,9 +92,12 @@ impl Policy {
         holders.iter().chain(checks.keys()).for_each(|&node| _ = replies.entry(node).or_default());
 
         let replies = replies.into_iter().filter_map(|(node, pending)| {
-            let who = state.lease_id(node)?;
+            let lease_id = state.lease_id(node)?;
             let number = checks.get(&node).map_or(recall.number, |&number| number.max(recall.number));
-            Some(Reply { recall: SliceRecall { number, ..recall.clone() }, ..self.build_reply(state, who, pending) })
+            Some(Reply {
+                recall: SliceRecall { number, ..recall.clone() },
+                ..self.build_reply(state, lease_id, pending)
+            })
         });
         replies.collect()
     }
@@ -129,8 +132,9 @@ impl Policy {
     }
 
     fn record_inversion(&mut self, planned: BootTime, granted: &Waiter) {
-        let passed = self.queues.get(granted.request.pool).and_then(|queue| queue.more_urgent_since(granted.class));
-        let waited_us = passed.map_or(0, |since| planned.0.saturating_sub(since.0));
+        let overtaken_since =
+            self.queues.get(granted.request.pool).and_then(|queue| queue.more_urgent_since(granted.class));
+        let waited_us = overtaken_since.map_or(0, |since| planned.0.saturating_sub(since.0));
         self.inversion_us_max = self.inversion_us_max.max(waited_us);
     }
 
@@ -138,31 +142,33 @@ impl Policy {
     fn decide(
         &mut self,
         state: &State,
-        who: LeaseId,
+        lease_id: LeaseId,
         waiter: Waiter,
         outcome: Outcome,
-        over: &mut ConcurrencyRejections,
+        concurrency_rejections: &mut ConcurrencyRejections,
         replies: &mut PendingReplies,
     ) {
         let node = waiter.node;
         let seq = waiter.seq;
         let pool = waiter.request.pool;
         // A process that started in this same entry must not receive a decision on its predecessor's request.
-        let same_life = state.lease_id(node).is_some_and(|now| now.incarnation == who.incarnation);
+        let is_same_process = state.lease_id(node).is_some_and(|now| now.incarnation == lease_id.incarnation);
         let decision = match outcome {
             Outcome::Reserved(hold) => {
                 let priority = waiter.request.priority.0;
-                let passed = || self.queues.get(pool).is_some_and(|queue| queue.has_more_urgent(priority));
-                let aged = waiter.class < usize::from(priority) && passed();
-                Some(LeaderDecision::Granted { epoch: who.epoch, hold, position: waiter.position, aged })
+                let overtook = || self.queues.get(pool).is_some_and(|queue| queue.has_more_urgent(priority));
+                let aged = waiter.class < usize::from(priority) && overtook();
+                Some(LeaderDecision::Granted { epoch: lease_id.epoch, hold, position: waiter.position, aged })
             }
             // Nodes might hold unused slices of the limit, which must be recalled first.
             Outcome::Refused { scope, .. } if !self.recalls.is_rejection_final(state, scope) => {
                 self.recalls.park(scope, waiter);
                 return;
             }
-            Outcome::Refused { scope, dimension, .. } if same_life && over.needs_check(&waiter, scope, dimension) => {
-                over.unchecked.push((scope, waiter));
+            Outcome::Refused { scope, dimension, .. }
+                if is_same_process && concurrency_rejections.needs_check(&waiter, scope, dimension) =>
+            {
+                concurrency_rejections.unchecked.push((scope, waiter));
                 return;
             }
             Outcome::Refused { scope, dimension, retry } => Some(build_rejection(state, scope, dimension, retry)),
@@ -174,7 +180,7 @@ impl Policy {
             _ => None,
         };
         self.release_demand(&waiter.request);
-        if let Some(decision) = decision.filter(|_| same_life) {
+        if let Some(decision) = decision.filter(|_| is_same_process) {
             replies.entry(node).or_default().decisions.push((seq, decision));
         }
     }
@@ -185,19 +191,24 @@ impl Policy {
         &mut self,
         state: &State,
         new: &[(PoolId, NodeId, u64)],
-        over: &mut ConcurrencyRejections,
+        concurrency_rejections: &mut ConcurrencyRejections,
         replies: &mut PendingReplies,
     ) {
         for &(pool, node, seq) in new {
             let Some(waiter) = self.queues.get(pool).and_then(|queue| queue.get(node, seq)) else { continue };
             let request = &waiter.request;
-            let refusal = request.tenants.iter().find_map(|limits| {
-                let all = self.queued_demand.get(&limits.scope).copied().unwrap_or_default();
-                let own = CallerAmounts::request(request.spend);
-                let (dimension, retry) = state.rejecting_limit(limits, own, all.saturating_sub(own), state.stamp())?;
+            let rejection = request.tenants.iter().find_map(|limits| {
+                let total_demand = self.queued_demand.get(&limits.scope).copied().unwrap_or_default();
+                let request_demand = CallerAmounts::request(request.spend);
+                let (dimension, retry) = state.rejecting_limit(
+                    limits,
+                    request_demand,
+                    total_demand.saturating_sub(request_demand),
+                    state.stamp(),
+                )?;
                 Some((limits.scope, dimension, retry))
             });
-            let Some((scope, dimension, retry)) = refusal else {
+            let Some((scope, dimension, retry)) = rejection else {
                 self.queues.record_position(node, seq);
                 continue;
             };
@@ -206,8 +217,8 @@ impl Policy {
                 self.recalls.park(scope, waiter);
                 continue;
             }
-            if over.needs_check(&waiter, scope, dimension) {
-                over.unchecked.push((scope, waiter));
+            if concurrency_rejections.needs_check(&waiter, scope, dimension) {
+                concurrency_rejections.unchecked.push((scope, waiter));
                 continue;
             }
             self.release_demand(&waiter.request);
@@ -219,9 +230,9 @@ impl Policy {
     fn record_rejections(&mut self, now: BootTime, replies: &PendingReplies) {
         for (node, reply) in replies {
             let Some(peer) = self.peers.get_mut(node) else { continue };
-            let is_refusal = |decision: &LeaderDecision| matches!(decision, LeaderDecision::Refused { .. });
-            let refused = reply.decisions.iter().filter(|(_, decision)| is_refusal(decision));
-            peer.refused.extend(refused.map(|(seq, decision)| (*seq, (now, decision.clone()))));
+            let is_rejection = |decision: &LeaderDecision| matches!(decision, LeaderDecision::Refused { .. });
+            let rejections = reply.decisions.iter().filter(|(_, decision)| is_rejection(decision));
+            peer.refused.extend(rejections.map(|(seq, decision)| (*seq, (now, decision.clone()))));
         }
     }
 
@@ -245,13 +256,13 @@ impl Policy {
         waited_for.chain(state.pools.backoff_pools()).collect()
     }
 
-    fn build_reply(&self, state: &State, who: LeaseId, pending: PendingReply) -> Reply {
-        let pools = pending.pools.iter().filter_map(|&id| self.pool_reply(state, who, id)).collect();
+    fn build_reply(&self, state: &State, lease_id: LeaseId, pending: PendingReply) -> Reply {
+        let pools = pending.pools.iter().filter_map(|&id| self.pool_reply(state, lease_id, id)).collect();
         Reply {
             term: self.term,
             index: state.last_applied().index,
             stamp: state.stamp(),
-            who,
+            who: lease_id,
             answers_to: pending.answers_to,
             pools,
             decisions: pending.decisions,
@@ -259,10 +270,10 @@ impl Policy {
         }
     }
 
-    fn pool_reply(&self, state: &State, who: LeaseId, id: PoolId) -> Option<PoolReply> {
+    fn pool_reply(&self, state: &State, lease_id: LeaseId, id: PoolId) -> Option<PoolReply> {
         let pool = state.pools.get(&id)?;
-        let lease = pool.leases.get(&who.node).filter(|lease| lease.incarnation == who.incarnation);
-        let lease = lease.filter(|lease| lease.epoch == who.epoch);
+        let lease = pool.leases.get(&lease_id.node).filter(|lease| lease.incarnation == lease_id.incarnation);
+        let lease = lease.filter(|lease| lease.epoch == lease_id.epoch);
         let granted = lease.map_or(Amounts::default(), |lease| {
             let permits = if lease.permits_unsettled { 0 } else { lease.permits.granted };
             Amounts::new(lease.rates().map(|balance| balance.granted), permits)
@@ -279,9 +290,9 @@ impl Policy {
             }
         }
         let levels = pool.buckets().map(|bucket| bucket.map_or(0, |bucket| bucket.level_at(now)));
-        let rest_us = pool.backoff_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
-        let contended = self.has_waiters(state, id) || pool.is_backing_off() || state.is_leaving(who.node);
-        Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, rest_us } })
+        let backoff_us = pool.backoff_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
+        let contended = self.has_waiters(state, id) || pool.is_backing_off() || state.is_leaving(lease_id.node);
+        Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, rest_us: backoff_us } })
     }
 }
 
@@ -290,7 +301,8 @@ fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64,
     let open = state.nodes.get(&node).into_iter().flat_map(|row| row.open.iter().map(move |open| (row.epoch, open)));
     let attached = open.filter(|(epoch, (_, reservation))| reservation.attached && reservation.epoch == *epoch);
     attached.map(move |(epoch, (&seq, reservation))| {
-        let replica = state.lease_id(node).and_then(|who| state.assigned_replica(who, seq)).map(|(_, replica)| replica);
+        let replica =
+            state.lease_id(node).and_then(|lease_id| state.assigned_replica(lease_id, seq)).map(|(_, replica)| replica);
         let hold = Hold { replica, ..reservation.hold() };
         (seq, LeaderDecision::Granted { epoch, hold, position: None, aged: false })
     })

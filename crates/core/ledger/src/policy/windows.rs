@@ -31,9 +31,9 @@ impl Policy {
     fn majority_window(&self, stamp: Stamp, state: &State, window: impl Fn(Windows) -> u64) -> u64 {
         let nodes =
             state.nodes().filter(|(_, row)| stamp.0 < row.renewed_at().0.saturating_add(NODE_TIMEOUT_US)).count();
-        let mut shown: Vec<u64> = self.peers.values().map(|peer| window(peer.windows)).collect();
-        shown.sort_unstable_by(|a, b| b.cmp(a));
-        shown.get(nodes / 2).copied().unwrap_or(0)
+        let mut reported: Vec<u64> = self.peers.values().map(|peer| window(peer.windows)).collect();
+        reported.sort_unstable_by(|a, b| b.cmp(a));
+        reported.get(nodes / 2).copied().unwrap_or(0)
     }
 }
 

@@ -162,9 +162,9 @@ fn a_decision_takes_at_most_two_and_a_half_round_trips_while_other_messages_are_
             network.rig.admit(node, &limited_request(ScopeKind::User, caller, 2));
             (0..u64::from(caller) * 7 % 90).for_each(|_| network.step());
         }
-        let began_us = network.rig.elapsed_us();
+        let started_us = network.rig.elapsed_us();
         let ticket = network.decide(1, &limited_request(ScopeKind::Key, caller, 1)).unwrap();
-        let took_us = network.rig.elapsed_us() - began_us;
+        let took_us = network.rig.elapsed_us() - started_us;
         assert!((300_000..=375_000).contains(&took_us), "{took_us} us");
         network.rig.holder(1).settle(ticket, Spend::tokens(1));
     }
@@ -203,9 +203,9 @@ fn a_rejection_waits_for_other_nodes_only_if_they_hold_permits_and_not_for_long(
     let _running = network.decide(1, &request).unwrap();
     let mut rejected_after_us = |node, muted: &[usize]| {
         network.muted = muted.to_vec();
-        let began_us = network.rig.elapsed_us();
+        let started_us = network.rig.elapsed_us();
         assert_eq!(network.decide(node, &request), None);
-        network.rig.elapsed_us() - began_us
+        network.rig.elapsed_us() - started_us
     };
     assert!(rejected_after_us(1, &[]) <= 75_000);
     assert!((120_000..=150_000).contains(&rejected_after_us(2, &[])));

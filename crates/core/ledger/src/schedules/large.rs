@@ -25,12 +25,12 @@ fn an_oversized_request_is_admitted_on_a_full_bucket_and_others_wait_out_the_deb
     rig.take_slice(1, LIMIT.burst);
     assert_eq!(rig.spend(0, 1, LARGE), 0, "the bucket is not full yet");
     let mut waited = 0..12;
-    let went = waited.find_map(|_| {
+    let granted = waited.find_map(|_| {
         rig.run(SECOND / 20);
         rig.take_granted(0).pop()
     });
     assert_eq!(waited.start, 11, "it is full again after half a second");
-    let ticket = rig.send(0, went.unwrap(), LARGE).unwrap();
+    let ticket = rig.send(0, granted.unwrap(), LARGE).unwrap();
     rig.holder(0).settle(ticket, Spend::tokens(LARGE));
     assert_eq!(rig.spend(1, 1, 100), 0, "12,000 tokens are to be paid back first");
     rig.run(2 * SECOND);
@@ -73,8 +73,8 @@ fn a_new_or_dropped_tenant_is_admitted_one_minute_of_its_rate_and_no_more() {
         assert!(rig.state.tenant_view(small_key().scope, rig.state.stamp()).is_none());
         assert!(matches!(rig.admit(node, &tenant_request(5, 101, None, &[small_key()])), Decision::Wait(_)));
         rig.exchange_all();
-        let refused = rig.rejections().into_iter().find(|((at, _), _)| *at == node).map(|(_, outcome)| outcome);
-        assert!(matches!(refused, Some(WaitOutcome::Refused { retry: Retry::Never(100), .. })), "{refused:?}");
+        let rejection = rig.rejections().into_iter().find(|((at, _), _)| *at == node).map(|(_, outcome)| outcome);
+        assert!(matches!(rejection, Some(WaitOutcome::Refused { retry: Retry::Never(100), .. })), "{rejection:?}");
         assert!(is_admitted(&mut rig, node, 100));
         rig.run(70 * SECOND);
         rig.propose(vec![Op::Checkpoint]);

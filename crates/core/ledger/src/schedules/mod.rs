@@ -191,8 +191,8 @@ fn concurrent_probes(rules: Rules) -> usize {
         let op = Op::ProbeGrant { id, target: "t".into(), probe_us_max: 60 * SECOND };
         rig.propose(vec![op])[0] == Outcome::Done
     };
-    let asked: Vec<bool> = [0, 1, 2, 0].map(|node| ask(&mut rig, node)).into();
-    asked.into_iter().filter(|&granted| granted).count()
+    let grants: Vec<bool> = [0, 1, 2, 0].map(|node| ask(&mut rig, node)).into();
+    grants.into_iter().filter(|&granted| granted).count()
 }
 
 #[test]

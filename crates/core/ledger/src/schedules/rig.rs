@@ -66,13 +66,13 @@ struct Node {
 
 impl Node {
     fn boot_time(&self, now_us: u64) -> BootTime {
-        let own = i128::from(now_us) * i128::from(1_000_000 + self.drift_ppm) / 1_000_000;
-        BootTime(self.offset_us + u64::try_from(own).unwrap())
+        let drifted_us = i128::from(now_us) * i128::from(1_000_000 + self.drift_ppm) / 1_000_000;
+        BootTime(self.offset_us + u64::try_from(drifted_us).unwrap())
     }
 
     fn true_time_us(&self, boot: BootTime) -> u64 {
-        let own = i128::from(boot.0.saturating_sub(self.offset_us)) * 1_000_000;
-        u64::try_from(own / i128::from(1_000_000 + self.drift_ppm)).unwrap() + 1
+        let scaled = i128::from(boot.0.saturating_sub(self.offset_us)) * 1_000_000;
+        u64::try_from(scaled / i128::from(1_000_000 + self.drift_ppm)).unwrap() + 1
     }
 }
 
@@ -174,8 +174,8 @@ impl Rig {
     }
 
     /// Starts a new process with empty state on a node.
-    pub(crate) fn start_node(&mut self, node: usize, boot_id: &str, life: u64) {
-        let up = Op::NodeUp { node: NodeId(node as u64), boot_id: boot_id.into(), life };
+    pub(crate) fn start_node(&mut self, node: usize, boot_id: &str, start_count: u64) {
+        let up = Op::NodeUp { node: NodeId(node as u64), boot_id: boot_id.into(), life: start_count };
         let outcomes = self.propose(vec![up]);
         let [Outcome::Up(incarnation)] = outcomes[..] else { panic!("not up: {outcomes:?}") };
         let limits = self.state.pools(Stamp(0))[0].common;
@@ -245,7 +245,7 @@ impl Rig {
         self.propose(Vec::new());
     }
 
-    /// Drops all messages to and from a node until `join` is called.
+    /// Drops all messages to and from a node until `reconnect` is called.
     pub(crate) fn disconnect(&mut self, node: usize) {
         self.nodes[node].cut_off = true;
     }
@@ -462,8 +462,8 @@ impl Rig {
 
     /// Returns the waits that ended in a rejection.
     pub(crate) fn rejections(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
-        let refused = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Refused { .. }));
-        refused.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()
+        let rejected = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Refused { .. }));
+        rejected.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()
     }
 
     fn append(&mut self, ops: Vec<Op>) -> LogPos {

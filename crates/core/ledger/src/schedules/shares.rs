@@ -73,8 +73,8 @@ fn a_permanently_partitioned_node_serves_only_its_share_and_the_others_the_rest(
     }
     assert_eq!(rig.excess(LIMIT), 0);
     let rate = LIMIT.rate.units * u64::from(PERCENT) / 300;
-    let most = SHARE + rate * (rig.elapsed_us() - from) / SECOND;
-    assert!(alone <= most && alone >= most * 95 / 100, "{alone} of {most}");
+    let max = SHARE + rate * (rig.elapsed_us() - from) / SECOND;
+    assert!(alone <= max && alone >= max * 95 / 100, "{alone} of {max}");
     assert!(others >= (BURST - SHARE) + (LIMIT.rate.units - rate) * 9, "{others}");
 }
 

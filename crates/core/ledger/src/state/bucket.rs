@@ -45,7 +45,7 @@ pub(crate) struct BucketTotals {
 impl Bucket {
     /// Creates a full bucket that keeps at most `slots` headroom minima.
     pub(crate) fn new(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
-        let books = BucketTotals { initial: u128::from(limit.burst), ..BucketTotals::default() };
+        let totals = BucketTotals { initial: u128::from(limit.burst), ..BucketTotals::default() };
         Self {
             limit,
             level: limit.burst,
@@ -53,7 +53,7 @@ impl Bucket {
             outstanding: 0,
             at: now,
             remainder: 0,
-            books,
+            books: totals,
             headroom: Headroom::new(slots),
             mark: 0,
         }
@@ -166,8 +166,8 @@ impl Bucket {
     /// request.
     pub(crate) fn lendable(&self) -> u64 {
         let BucketLimit { burst, .. } = self.limit;
-        let room = (burst - burst / 4).saturating_sub(self.outstanding) / 3;
-        if self.level < burst / 8 { 0 } else { room.min(self.level / 2) }
+        let slice_max = (burst - burst / 4).saturating_sub(self.outstanding) / 3;
+        if self.level < burst / 8 { 0 } else { slice_max.min(self.level / 2) }
     }
 
     /// Leases units, which lowers the level although the units still occupy the bucket. Any shortfall becomes debt.
@@ -223,12 +223,12 @@ impl Bucket {
     /// The credit never exceeds what the bucket would have kept if the reservation had been smaller from the start
     /// (rule f).
     pub(crate) fn refund(&mut self, mark: u64, units: u64, rules: Rules) -> u64 {
-        let most = if rules.refund_within_headroom {
+        let max_credit = if rules.refund_within_headroom {
             self.headroom.smallest_since(mark).min(self.headroom_now())
         } else {
             self.limit.burst.saturating_sub(self.level)
         };
-        let counted = units.min(most).min(u64::try_from(self.books.spent).unwrap_or(u64::MAX));
+        let counted = units.min(max_credit).min(u64::try_from(self.books.spent).unwrap_or(u64::MAX));
         self.headroom.lower(mark, counted);
         self.books.spent -= u128::from(counted);
         self.add(counted);
@@ -263,9 +263,9 @@ impl Bucket {
         if rules == Rules::ALL && held > u128::from(self.limit.burst.max(self.outstanding)) {
             return Some("L1: available and leased units exceed the burst");
         }
-        let books = &self.books;
-        let sources = books.initial + books.minted + u128::from(self.debt);
-        let uses = held + books.spent + books.burned + books.overflowed + books.trimmed;
+        let totals = &self.books;
+        let sources = totals.initial + totals.minted + u128::from(self.debt);
+        let uses = held + totals.spent + totals.burned + totals.overflowed + totals.trimmed;
         (sources != uses).then_some("L5: the units in the bucket do not add up")
     }
 
@@ -299,8 +299,8 @@ impl Bucket {
     }
 
     fn trim(&mut self) {
-        let most = self.limit.burst.saturating_sub(self.outstanding);
-        let excess = self.level.saturating_sub(most);
+        let max_level = self.limit.burst.saturating_sub(self.outstanding);
+        let excess = self.level.saturating_sub(max_level);
         self.level -= excess;
         self.books.trimmed += u128::from(excess);
     }

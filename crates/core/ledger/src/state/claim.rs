@@ -49,9 +49,9 @@ impl IdempotencyClaims {
         }
     }
 
-    /// Removes up to `most` expired claims.
-    fn drop_expired(&mut self, now: Stamp, most: usize) {
-        for _ in 0..most {
+    /// Removes up to `max_claims` expired claims.
+    fn drop_expired(&mut self, now: Stamp, max_claims: usize) {
+        for _ in 0..max_claims {
             let Some(&(_, key)) = self.ends.first().filter(|(until, _)| *until <= now) else { return };
             self.remove(&key);
         }
@@ -73,9 +73,9 @@ impl State {
     pub(crate) fn claim(&mut self, key: [u8; 16], claim: IdempotencyClaim) -> Outcome {
         let now = self.stamp;
         self.claims.drop_expired(now, PRUNE_BATCH_SIZE);
-        if let Some(standing) = self.active_claim(&key, now) {
+        if let Some(existing) = self.active_claim(&key, now) {
             // A duplicate message succeeds without creating a second claim.
-            return if standing.request == claim.request { Outcome::Done } else { Outcome::Nothing };
+            return if existing.request == claim.request { Outcome::Done } else { Outcome::Nothing };
         }
         if self.claims.rows.len() >= CLAIMS_MAX {
             return Outcome::Short;

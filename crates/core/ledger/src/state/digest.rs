@@ -25,7 +25,8 @@ impl fmt::Display for Digest {
 }
 
 impl State {
-    /// Returns the digest of the current state. The cost is proportional to the rows modified since [`Self::settle`].
+    /// Returns the digest of the current state. The cost is proportional to the rows modified since
+    /// [`Self::cache_digest`].
     pub fn digest(&self) -> Digest {
         let versions =
             (self.next_pool, self.pools_version, self.reserved, self.revoked.version, self.limits_version, self.level);
@@ -71,7 +72,7 @@ impl State {
         self.digest()
     }
 
-    /// Returns whether every row that no entry has modified since [`Self::settle`] still matches its cached hash.
+    /// Returns whether every row that no entry has modified since [`Self::cache_digest`] still matches its cached hash.
     pub fn is_intact(&self) -> bool {
         self.pools.is_intact()
             && self.names.is_intact()
@@ -91,8 +92,8 @@ pub(super) fn hash<K: Serialize + ?Sized, V: Serialize>(table: u8, key: &K, row:
     let mut hasher = Hasher { sum: MULTIPLIER, field: "" };
     hasher.write_word(u64::from(table));
     // The hasher never fails on supported types, and the ledger's rows contain only supported types.
-    let fed = key.serialize(&mut hasher).and_then(|()| row.serialize(&mut hasher));
-    debug_assert!(fed.is_ok(), "a row holds a value without a canonical form");
+    let result = key.serialize(&mut hasher).and_then(|()| row.serialize(&mut hasher));
+    debug_assert!(result.is_ok(), "a row holds a value without a canonical form");
     // Two extra rounds diffuse the last word as thoroughly as the first.
     hasher.write_word(0);
     hasher.write_word(0);

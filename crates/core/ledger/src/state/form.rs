@@ -40,8 +40,8 @@ pub fn marker(form: u8) -> u8 {
 }
 
 /// Returns the form that a first byte identifies, or `None` if this build cannot read that form.
-pub fn from_marker(mark: u8) -> Option<u8> {
-    (1..=NEWEST).find(|&form| self::marker(form) == mark)
+pub fn from_marker(first_byte: u8) -> Option<u8> {
+    (1..=NEWEST).find(|&form| self::marker(form) == first_byte)
 }
 
 /// Runs `work` with `form` as the current thread's form for reading and writing a ledger.

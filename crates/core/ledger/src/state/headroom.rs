@@ -17,13 +17,13 @@ pub(crate) struct Headroom {
 }
 
 impl Headroom {
-    pub(crate) fn new(most: usize) -> Self {
-        Self { minima: VecDeque::new(), most }
+    pub(crate) fn new(max_minima: usize) -> Self {
+        Self { minima: VecDeque::new(), most: max_minima }
     }
 
     /// Records the headroom observed in a slot. Slots must be recorded in order.
     pub(crate) fn record(&mut self, slot: u64, headroom: u64) {
-        while self.minima.back().is_some_and(|&(_, least)| least >= headroom) {
+        while self.minima.back().is_some_and(|&(_, minimum)| minimum >= headroom) {
             self.minima.pop_back();
         }
         // The slot keeps its minimum even if the headroom has grown later in the same slot.
@@ -38,27 +38,27 @@ impl Headroom {
     /// Returns the minimum headroom since the start of `slot`.
     pub(crate) fn smallest_since(&self, slot: u64) -> u64 {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
-        self.minima.get(first).map_or(u64::MAX, |&(_, least)| least)
+        self.minima.get(first).map_or(u64::MAX, |&(_, minimum)| minimum)
     }
 
     /// Subtracts a credited refund from every minimum since `slot`. Older minima are capped by the minima that follow
     /// them.
     pub(crate) fn lower(&mut self, slot: u64, units: u64) {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
-        for (_, least) in self.minima.range_mut(first..) {
-            *least = least.saturating_sub(units);
+        for (_, minimum) in self.minima.range_mut(first..) {
+            *minimum = minimum.saturating_sub(units);
         }
         let Some(&(_, bound)) = self.minima.get(first) else { return };
-        let keep = self.minima.range(..first).take_while(|&&(_, least)| least < bound).count();
+        let keep = self.minima.range(..first).take_while(|&&(_, minimum)| minimum < bound).count();
         self.minima.drain(keep..first);
     }
 
     /// Merges the two oldest minima into the smaller value at the later slot. This can reduce an older refund, but
     /// never increases it.
     fn merge_oldest(&mut self) {
-        let Some((_, least)) = self.minima.pop_front() else { return };
+        let Some((_, minimum)) = self.minima.pop_front() else { return };
         if let Some((_, next)) = self.minima.front_mut() {
-            *next = least.min(*next);
+            *next = minimum.min(*next);
         }
     }
 }

@@ -153,9 +153,9 @@ impl State {
         self.stamp = self.stamp.max(entry.stamp);
         // Once a pool has insufficient capacity for a request, later requests in the same entry must not overtake that
         // request.
-        let mut short = BTreeSet::new();
+        let mut exhausted_pools = BTreeSet::new();
         let outcomes = entry.ops.iter().map(|op| {
-            let outcome = self.apply_op(op, &mut short);
+            let outcome = self.apply_op(op, &mut exhausted_pools);
             self.pools.update_index();
             outcome
         });
@@ -165,7 +165,7 @@ impl State {
         ApplyResult { at, void: false, outcomes, effects: std::mem::take(&mut self.effects) }
     }
 
-    fn apply_op(&mut self, op: &Op, short: &mut BTreeSet<PoolId>) -> Outcome {
+    fn apply_op(&mut self, op: &Op, exhausted_pools: &mut BTreeSet<PoolId>) -> Outcome {
         match op {
             Op::SetPool { name, limits, request_us_max } => self.set_pool(name, *limits, *request_us_max),
             Op::ChangePool { name, version, limits, request_us_max } => {
@@ -177,9 +177,11 @@ impl State {
             Op::Expire { who } => self.expire_if_due(*who),
             Op::FreeLost => self.free_lost(),
             Op::Grant { who, pool, amounts } => self.grant(*who, *pool, *amounts),
-            Op::Reserve { who, seq, pool, spend, tenants } => self.reserve(*who, *seq, *pool, *spend, tenants, short),
+            Op::Reserve { who, seq, pool, spend, tenants } => {
+                self.reserve(*who, *seq, *pool, *spend, tenants, exhausted_pools)
+            }
             Op::Place { who, seq, pool, spend, tenants, replica, need } => {
-                self.place((*who, *seq), (*pool, *spend, tenants), (*replica, need), short)
+                self.place((*who, *seq), (*pool, *spend, tenants), (*replica, need), exhausted_pools)
             }
             Op::Replicas { pool, change } => self.change_replicas(pool, change),
             Op::Lend { who, seq, amounts, tenants } => self.lend(*who, *seq, *amounts, tenants),
@@ -262,14 +264,14 @@ impl State {
         Outcome::Done
     }
 
-    fn node_up(&mut self, node: NodeId, boot_id: &Arc<str>, life: u64) -> Outcome {
+    fn node_up(&mut self, node: NodeId, boot_id: &Arc<str>, start_count: u64) -> Outcome {
         match self.nodes.get(&node) {
-            Some(row) if row.life == life => return Outcome::Up(row.incarnation),
-            Some(row) if row.life > life => return Outcome::Nothing,
+            Some(row) if row.life == start_count => return Outcome::Up(row.incarnation),
+            Some(row) if row.life > start_count => return Outcome::Nothing,
             _ => {}
         }
         let incarnation = Incarnation(self.at.index);
-        let mut row = NodeRow::new(incarnation, boot_id.clone(), life, self.stamp);
+        let mut row = NodeRow::new(incarnation, boot_id.clone(), start_count, self.stamp);
         if let Some(old) = self.nodes.remove(&node) {
             row.draining = old.draining;
             let same_boot = !old.boot_id.is_empty() && old.boot_id == *boot_id;
@@ -349,14 +351,14 @@ impl State {
         charges
     }
 
-    fn expire_if_due(&mut self, who: LeaseId) -> Outcome {
-        let Some(row) = self.nodes.get(&who.node) else { return Outcome::Nothing };
-        if row.lease_id(who.node) != who || self.stamp.0 < row.renewed.0 + LEASE_US {
+    fn expire_if_due(&mut self, lease_id: LeaseId) -> Outcome {
+        let Some(row) = self.nodes.get(&lease_id.node) else { return Outcome::Nothing };
+        if row.lease_id(lease_id.node) != lease_id || self.stamp.0 < row.renewed.0 + LEASE_US {
             return Outcome::Nothing;
         }
-        let Some(mut row) = self.nodes.remove(&who.node) else { return Outcome::Nothing };
-        self.expire(who.node, &mut row);
-        self.nodes.insert(who.node, row);
+        let Some(mut row) = self.nodes.remove(&lease_id.node) else { return Outcome::Nothing };
+        self.expire(lease_id.node, &mut row);
+        self.nodes.insert(lease_id.node, row);
         self.reshare();
         Outcome::Done
     }
@@ -366,7 +368,7 @@ impl State {
     /// Permits are not burned, because in-flight requests continue. In its next epoch, the node reports how many
     /// permits it still uses.
     pub(crate) fn expire(&mut self, node: NodeId, row: &mut NodeRow) {
-        let ended = row.epoch;
+        let ended_epoch = row.epoch;
         // From here on, the node's reports for the old lease refer to units that no longer exist (rule d).
         row.epoch.0 += 1;
         let reserved = self.burn_unstarted(node, row);
@@ -378,7 +380,7 @@ impl State {
             // The node's journal might show which requests used these tokens, so the row records the charge.
             let out = tokens.outstanding() + reserved.get(&id).copied().unwrap_or_default();
             if out > 0 {
-                row.burned.push(BurnedUnits { pool: id, epoch: ended, spent: tokens.spent, out });
+                row.burned.push(BurnedUnits { pool: id, epoch: ended_epoch, spent: tokens.spent, out });
             }
             pool.expire(node, row.epoch, self.rules);
         }
@@ -395,8 +397,8 @@ impl State {
             *tokens.entry(reservation.pool).or_default() += reservation.amounts.tokens;
             if let Some(pool) = self.pools.get_mut(&reservation.pool) {
                 pool.advance(self.stamp, self.rules);
-                let who = LeaseId { node, incarnation: row.incarnation, epoch: reservation.epoch };
-                pool.lease_mut(who).permits.granted += reservation.amounts.permits;
+                let lease_id = LeaseId { node, incarnation: row.incarnation, epoch: reservation.epoch };
+                pool.lease_mut(lease_id).permits.granted += reservation.amounts.permits;
                 pool.attached_permits -= reservation.amounts.permits;
                 pool.burn(Amounts { permits: 0, ..reservation.amounts }, self.rules);
             }
@@ -418,13 +420,13 @@ impl State {
         let tenants = &mut self.tenants;
         self.with_lost.retain(|scope| {
             let Some(tenant) = tenants.get_mut(scope) else { return false };
-            tenant.lost.retain(|&(back, _)| back > now);
+            tenant.lost.retain(|&(release_at, _)| release_at > now);
             !tenant.lost.is_empty()
         });
         let returning: Vec<PoolId> = self.pools.with_expiring_permits().map(|(id, _)| id).collect();
         for id in returning {
             let Some(pool) = self.pools.get_mut(&id) else { continue };
-            pool.lost.retain(|&(back, _)| back > now);
+            pool.lost.retain(|&(release_at, _)| release_at > now);
             for (node, lease) in &mut pool.leases {
                 let Some(row) = self.nodes.get(node) else { continue };
                 if lease.permits_unsettled && row.renewed.0 + LEASE_US + pool.request_us_max <= now.0 {

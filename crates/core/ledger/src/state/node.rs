@@ -83,11 +83,11 @@ pub(crate) struct ChargedQuota {
 }
 
 impl NodeRow {
-    pub(crate) fn new(incarnation: Incarnation, boot_id: Arc<str>, life: u64, now: Stamp) -> Self {
+    pub(crate) fn new(incarnation: Incarnation, boot_id: Arc<str>, start_count: u64, now: Stamp) -> Self {
         Self {
             incarnation,
             boot_id,
-            life,
+            life: start_count,
             epoch: Epoch(1),
             renewed: now,
             low: 0,

@@ -6,39 +6,42 @@ use crate::entry::{LeaseId, Outcome, Report, ReservationEnd};
 use crate::time::LEASE_US;
 
 impl State {
-    pub(crate) fn apply_report(&mut self, who: LeaseId, report: &Report) -> Outcome {
-        let Some(mut row) = self.nodes.remove(&who.node) else { return Outcome::Stale(None) };
-        let outcome = self.apply_report_to_row(who, &mut row, report);
-        self.nodes.insert(who.node, row);
+    pub(crate) fn apply_report(&mut self, lease_id: LeaseId, report: &Report) -> Outcome {
+        let Some(mut row) = self.nodes.remove(&lease_id.node) else { return Outcome::Stale(None) };
+        let outcome = self.apply_report_to_row(lease_id, &mut row, report);
+        self.nodes.insert(lease_id.node, row);
         self.reshare();
         outcome
     }
 
-    fn apply_report_to_row(&mut self, who: LeaseId, row: &mut NodeRow, report: &Report) -> Outcome {
-        if row.incarnation != who.incarnation || row.fenced {
+    fn apply_report_to_row(&mut self, lease_id: LeaseId, row: &mut NodeRow, report: &Report) -> Outcome {
+        if row.incarnation != lease_id.incarnation || row.fenced {
             return Outcome::Stale(None);
         }
         // A report that arrives after the lease has expired does not renew it, even if no operation has ended the lease
         // yet.
-        if row.epoch == who.epoch && self.stamp.0 >= row.renewed.0 + LEASE_US && self.holds_units(who.node, row) {
-            self.expire(who.node, row);
+        if row.epoch == lease_id.epoch
+            && self.stamp.0 >= row.renewed.0 + LEASE_US
+            && self.holds_units(lease_id.node, row)
+        {
+            self.expire(lease_id.node, row);
         }
-        let is_current = row.epoch == who.epoch;
+        let is_current = row.epoch == lease_id.epoch;
 
         // Reservations outlive leases, so their ends are accepted from any epoch. A reservation's units must be added
         // to the node's counters before the counters report them as spent.
         if is_current {
-            self.absorb(who, row, &report.absorbed);
+            self.absorb(lease_id, row, &report.absorbed);
         }
         for lowered in &report.lowered {
             self.reduce_slice(row, *lowered);
         }
         for end in &report.ends {
             self.end_reservation(row, *end);
-            self.end_placement(who, *end);
+            self.end_placement(lease_id, *end);
         }
         row.raise_low_water_mark(report.low);
-        self.acknowledge_shares(who.node, &report.shares);
+        self.acknowledge_shares(lease_id.node, &report.shares);
 
         // The counters of an ended lease refer to units that are already burned (rule d).
         if !is_current {
@@ -50,9 +53,9 @@ impl State {
         for pool_report in &report.pools {
             if let Some(pool) = self.pools.get_mut(&pool_report.pool) {
                 pool.advance(self.stamp, self.rules);
-                pool.apply_report(who, pool_report, self.rules);
-                if let Some(why) = pool.invariant_violation(self.rules) {
-                    pool.freeze(&why);
+                pool.apply_report(lease_id, pool_report, self.rules);
+                if let Some(reason) = pool.invariant_violation(self.rules) {
+                    pool.freeze(&reason);
                 }
             }
         }
@@ -61,13 +64,13 @@ impl State {
     }
 
     /// Moves the units of reservations into the node's counters, because the node has started those requests.
-    fn absorb(&mut self, who: LeaseId, row: &mut NodeRow, absorbed: &[u64]) {
+    fn absorb(&mut self, lease_id: LeaseId, row: &mut NodeRow, absorbed: &[u64]) {
         for &seq in absorbed {
             let Some(reservation) = row.open.get_mut(&seq).filter(|reservation| reservation.attached) else { continue };
             reservation.attached = false;
             self.start_reservation(reservation);
             if let Some(pool) = self.pools.get_mut(&reservation.pool) {
-                pool.lease_mut(who).grant(reservation.amounts);
+                pool.lease_mut(lease_id).grant(reservation.amounts);
                 pool.attached_permits -= reservation.amounts.permits;
             }
             if reservation.tenants.is_empty() {

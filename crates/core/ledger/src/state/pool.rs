@@ -310,25 +310,25 @@ impl Pool {
         self.each_bucket(amounts, |bucket, units| bucket.burn(units.min(bucket.outstanding), rules));
     }
 
-    fn each_bucket(&mut self, amounts: Amounts, work: impl Fn(&mut Bucket, u64)) {
+    fn each_bucket(&mut self, amounts: Amounts, apply: impl Fn(&mut Bucket, u64)) {
         let rates = self.buckets_mut().into_iter().zip(amounts.rates());
-        rates.for_each(|(bucket, units)| bucket.into_iter().for_each(|bucket| work(bucket, units)));
+        rates.for_each(|(bucket, units)| bucket.into_iter().for_each(|bucket| apply(bucket, units)));
     }
 
     /// Returns the node's lease row and sets its epoch. Resets the row if the node has a new incarnation.
-    pub(crate) fn lease_mut(&mut self, who: LeaseId) -> &mut PoolLease {
-        let lease = self.leases.entry(who.node).or_default();
-        if lease.incarnation != who.incarnation {
-            *lease = PoolLease { incarnation: who.incarnation, epoch: who.epoch, ..PoolLease::default() };
+    pub(crate) fn lease_mut(&mut self, lease_id: LeaseId) -> &mut PoolLease {
+        let lease = self.leases.entry(lease_id.node).or_default();
+        if lease.incarnation != lease_id.incarnation {
+            *lease = PoolLease { incarnation: lease_id.incarnation, epoch: lease_id.epoch, ..PoolLease::default() };
         }
-        lease.epoch = who.epoch;
+        lease.epoch = lease_id.epoch;
         lease
     }
 
     /// Applies a node's reported counters. The counters are cumulative, so the next report makes up for a lost report,
     /// and an old report changes nothing.
-    pub(crate) fn apply_report(&mut self, who: LeaseId, report: &PoolReport, rules: Rules) {
-        let lease = self.lease_mut(who);
+    pub(crate) fn apply_report(&mut self, lease_id: LeaseId, report: &PoolReport, rules: Rules) {
+        let lease = self.lease_mut(lease_id);
         if lease.permits_unsettled {
             // On the first report of an epoch, the node keeps the permits of its in-flight requests and the rest are
             // released. Permits that were already released after the maximum request duration count as spent.
@@ -386,11 +386,11 @@ impl Pool {
     }
 
     /// Permanently stops all grants from the pool because an invariant was violated.
-    pub(crate) fn freeze(&mut self, why: &str) {
+    pub(crate) fn freeze(&mut self, reason: &str) {
         if cfg!(test) {
-            panic!("{}: {why}", self.name);
+            panic!("{}: {reason}", self.name);
         }
-        self.frozen.get_or_insert_with(|| why.to_owned());
+        self.frozen.get_or_insert_with(|| reason.to_owned());
     }
 
     /// Returns a description of the pool's violation of L1 or L5, if there is one.
@@ -398,8 +398,8 @@ impl Pool {
         for (kind, bucket) in self.buckets().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };
             let out = self.leases.values().map(|lease| lease.rates()[kind].outstanding()).sum::<u64>();
-            if let Some(why) = bucket.invariant_violation(rules) {
-                return Some(why.to_owned());
+            if let Some(reason) = bucket.invariant_violation(rules) {
+                return Some(reason.to_owned());
             }
             if out > bucket.outstanding {
                 return Some("L5: nodes hold more units than the bucket has leased".to_owned());

@@ -16,7 +16,7 @@ type Rows = Table<PoolId, Pool, 1>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pools {
     rows: Rows,
-    /// The pools that might have changed since the last call to [`Self::note`].
+    /// The pools that might have changed since the last call to [`Self::update_index`].
     changed: Vec<PoolId>,
     index: Index,
     /// The log index of the entry that last advanced the shares, and the nodes that were leaving at that time.

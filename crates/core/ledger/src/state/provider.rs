@@ -49,24 +49,24 @@ impl Backoff {
 }
 
 impl Provider {
-    /// Returns the effective limits, using the lower of the configured limit in `set` and the provider's limit for each
+    /// Returns the effective limits, using the lower of the `configured` limit and the provider's limit for each
     /// rate.
-    pub(crate) fn effective_limits(&self, set: PoolLimits) -> PoolLimits {
-        let own = self.limits.rates();
-        let set_rates = set.rates();
-        set.with_rates(std::array::from_fn(|kind| match (set_rates[kind], own[kind]) {
-            (Some(set), Some(own)) if is_slower(own, set) => {
-                Some(BucketLimit { burst: own.burst.min(set.burst), ..own })
+    pub(crate) fn effective_limits(&self, configured: PoolLimits) -> PoolLimits {
+        let reported = self.limits.rates();
+        let configured_rates = configured.rates();
+        configured.with_rates(std::array::from_fn(|kind| match (configured_rates[kind], reported[kind]) {
+            (Some(configured), Some(reported)) if is_slower(reported, configured) => {
+                Some(BucketLimit { burst: reported.burst.min(configured.burst), ..reported })
             }
-            (None, own) => own,
-            (set, _) => set,
+            (None, reported) => reported,
+            (configured, _) => configured,
         }))
     }
 }
 
-fn is_slower(one: BucketLimit, other: BucketLimit) -> bool {
+fn is_slower(limit: BucketLimit, other: BucketLimit) -> bool {
     let scaled = |a: BucketLimit, b: BucketLimit| u128::from(a.rate.units) * u128::from(b.rate.per_us);
-    scaled(one, other) < scaled(other, one)
+    scaled(limit, other) < scaled(other, limit)
 }
 
 impl Pool {
@@ -77,11 +77,13 @@ impl Pool {
 
     /// Returns the terms under which the pool admits a request.
     pub(crate) fn terms(&self, rules: Rules) -> PoolTerms {
-        let set = self.limits.rates();
-        let own = self.provider.limits.rates();
-        let is_less = |own: BucketLimit, set: Option<BucketLimit>| set.is_none_or(|set| own.burst < set.burst);
+        let configured = self.limits.rates();
+        let reported = self.provider.limits.rates();
+        let is_stricter = |reported: BucketLimit, configured: Option<BucketLimit>| {
+            configured.is_none_or(|configured| reported.burst < configured.burst)
+        };
         let by_provider: ByRate<bool> =
-            std::array::from_fn(|kind| own[kind].is_some_and(|own| is_less(own, set[kind])));
+            std::array::from_fn(|kind| reported[kind].is_some_and(|reported| is_stricter(reported, configured[kind])));
         PoolTerms { limits: self.common, by_provider, large_requests_go: rules.large_requests_go }
     }
 
@@ -99,15 +101,15 @@ impl Pool {
 
     /// Returns whether the first request after a backoff has yet to be admitted.
     pub(crate) fn is_awaiting_probe(&self) -> bool {
-        self.provider.rest.is_some_and(|rest| rest.first.is_none())
+        self.provider.rest.is_some_and(|backoff| backoff.first.is_none())
     }
 
     /// Records that a request was admitted. The first request after a backoff starts a short wait, and the second
     /// request clears the backoff.
     pub(crate) fn advance_backoff(&mut self, now: Stamp) {
-        if let Some(rest) = &mut self.provider.rest {
-            if rest.first.is_none() {
-                rest.first = Some(now);
+        if let Some(backoff) = &mut self.provider.rest {
+            if backoff.first.is_none() {
+                backoff.first = Some(now);
             } else {
                 self.provider.rest = None;
             }
@@ -116,9 +118,9 @@ impl Pool {
 
     fn apply_provider_report(&mut self, report: &ProviderReport, now: Stamp, rules: Rules) {
         let known = self.provider.limits.rates();
-        let named = if rules.provider_limits_hold { report.limits.rates() } else { [None; 4] };
+        let reported = if rules.provider_limits_hold { report.limits.rates() } else { [None; 4] };
         self.provider.limits = PoolLimits { concurrent: None, ..self.provider.limits }
-            .with_rates(std::array::from_fn(|kind| named[kind].or(known[kind])));
+            .with_rates(std::array::from_fn(|kind| reported[kind].or(known[kind])));
         self.sync_limits(now);
         // Other clients also consume the provider's limits, so only the reported remainder is available.
         for (bucket, left) in self.buckets_mut().into_iter().zip(report.left) {
@@ -126,9 +128,9 @@ impl Pool {
                 bucket.lower_to(left);
             }
         }
-        if let Some(rest_us) = report.rest_us.filter(|_| rules.providers_rest) {
-            let until = Stamp(now.0.saturating_add(rest_us.min(BACKOFF_US_MAX)));
-            let until = self.provider.rest.map_or(until, |rest| rest.until.max(until));
+        if let Some(backoff_us) = report.rest_us.filter(|_| rules.providers_rest) {
+            let until = Stamp(now.0.saturating_add(backoff_us.min(BACKOFF_US_MAX)));
+            let until = self.provider.rest.map_or(until, |backoff| backoff.until.max(until));
             self.provider.rest = Some(Backoff { until, first: None });
         }
     }

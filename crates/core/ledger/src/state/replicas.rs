@@ -28,7 +28,8 @@ use std::sync::Arc;
 /// The maximum number of replicas per model.
 pub const REPLICAS_MAX: usize = 256;
 
-/// The smoothing factor of the moving averages in `Usual`. Each new request has a weight of `1 / MEMORY`.
+/// The smoothing factor of the moving averages in `RequestAverages`. Each new request has a weight of `1 /
+/// SMOOTHING_FACTOR`.
 const SMOOTHING_FACTOR: u64 = 32;
 
 /// The ID of a request, which consists of its node, incarnation and sequence number.
@@ -141,8 +142,8 @@ impl ReplicaSet {
     fn place(&mut self, id: ReplicaId, key: RequestKey, need: &ReplicaNeed, now: Stamp) {
         self.last_placed = Some(now);
         self.rows.get_mut(&id).into_iter().for_each(|row| row.place(key, need, now));
-        let least = self.ready().map(|(_, row)| row.lead).min().unwrap_or(0);
-        self.rows.values_mut().for_each(|row| row.lead = row.lead.saturating_sub(least));
+        let min_lead = self.ready().map(|(_, row)| row.lead).min().unwrap_or(0);
+        self.rows.values_mut().for_each(|row| row.lead = row.lead.saturating_sub(min_lead));
     }
 }
 
@@ -169,33 +170,33 @@ impl State {
     }
 
     /// Returns the pool and replica on which a request from the given process is placed.
-    pub(crate) fn assigned_replica(&self, who: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
-        self.replicas.placed.get(&(who.node, who.incarnation, seq)).copied()
+    pub(crate) fn assigned_replica(&self, lease_id: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
+        self.replicas.placed.get(&(lease_id.node, lease_id.incarnation, seq)).copied()
     }
 
     /// Atomically reserves a request's capacity from its pool, its caller's limits and one replica (L11).
     pub(super) fn place(
         &mut self,
-        (who, seq): (LeaseId, u64),
+        (lease_id, seq): (LeaseId, u64),
         (pool, spend, tenants): (PoolId, Spend, &Tenants),
         (replica, need): (ReplicaId, &ReplicaNeed),
-        short: &mut BTreeSet<PoolId>,
+        exhausted_pools: &mut BTreeSet<PoolId>,
     ) -> Outcome {
         // A duplicate operation returns the original placement, even if it specifies another replica.
-        let known = self.assigned_replica(who, seq).map(|(_, replica)| replica);
-        let has_room = |set: &ReplicaSet| {
+        let known = self.assigned_replica(lease_id, seq).map(|(_, replica)| replica);
+        let has_capacity = |set: &ReplicaSet| {
             let row = set.rows.get(&replica).filter(|row| row.status == ReplicaStatus::Ready);
             row.is_some_and(|row| row.capacity(&set.terms).can_admit(need.tokens()))
         };
-        if known.is_none() && !self.replicas.sets.get(&pool).is_some_and(has_room) {
-            short.insert(pool);
+        if known.is_none() && !self.replicas.sets.get(&pool).is_some_and(has_capacity) {
+            exhausted_pools.insert(pool);
         }
-        let hold = match self.reserve(who, seq, pool, spend, tenants, short) {
+        let hold = match self.reserve(lease_id, seq, pool, spend, tenants, exhausted_pools) {
             Outcome::Reserved(hold) => hold,
             other => return other,
         };
         if let Some(set) = self.replicas.sets.get_mut(&pool).filter(|_| known.is_none()) {
-            let key = (who.node, who.incarnation, seq);
+            let key = (lease_id.node, lease_id.incarnation, seq);
             set.place(replica, key, need, self.stamp);
             self.replicas.placed.insert(key, (pool, replica));
         }
@@ -203,8 +204,10 @@ impl State {
     }
 
     /// Releases a request's capacity on its replica, if the request was placed.
-    pub(super) fn end_placement(&mut self, who: LeaseId, end: ReservationEnd) {
-        let Some((set, placement)) = self.replicas.release((who.node, who.incarnation, end.seq)) else { return };
+    pub(super) fn end_placement(&mut self, lease_id: LeaseId, end: ReservationEnd) {
+        let Some((set, placement)) = self.replicas.release((lease_id.node, lease_id.incarnation, end.seq)) else {
+            return;
+        };
         if let Some(used) = end.used.filter(|used| used.tokens > 0) {
             set.usual.record(self.stamp.0.saturating_sub(placement.since.0), used.output_tokens);
         }
@@ -220,7 +223,7 @@ impl State {
 
     pub(super) fn remove_replicas(&mut self, pool: PoolId) {
         self.replicas.sets.remove(&pool);
-        self.replicas.placed.retain(|_, (of, _)| *of != pool);
+        self.replicas.placed.retain(|_, (placed_pool, _)| *placed_pool != pool);
     }
 
     pub(super) fn change_replicas(&mut self, name: &str, change: &ReplicaChange) -> Outcome {
@@ -247,8 +250,8 @@ impl State {
         let lasts_us = if is_counted { 0 } else { self.pools.get(&pool).map_or(0, |pool| pool.request_us_max) };
         let is_lost = |&(node, incarnation, _): &RequestKey, placement: &Placement| {
             let alive = self.nodes.get(&node).filter(|row| row.incarnation == incarnation);
-            let heard = alive.map_or(placement.since, |row| row.renewed.max(placement.since));
-            heard.0.saturating_add(LEASE_US).saturating_add(lasts_us) <= self.stamp.0
+            let last_contact = alive.map_or(placement.since, |row| row.renewed.max(placement.since));
+            last_contact.0.saturating_add(LEASE_US).saturating_add(lasts_us) <= self.stamp.0
         };
         let lost = row.placements.iter().filter(|(key, placement)| is_lost(key, placement));
         let lost: Vec<RequestKey> = lost.map(|(&key, _)| key).collect();

@@ -10,36 +10,39 @@ use std::collections::BTreeSet;
 
 impl State {
     /// Leases units of a pool to a node if the pool has them available (L1, L3).
-    pub(crate) fn grant(&mut self, who: LeaseId, id: PoolId, amounts: Amounts) -> Outcome {
-        if self.nodes.get(&who.node).is_none_or(|row| row.lease_id(who.node) != who || row.is_leaving()) {
+    pub(crate) fn grant(&mut self, lease_id: LeaseId, id: PoolId, amounts: Amounts) -> Outcome {
+        if self.nodes.get(&lease_id.node).is_none_or(|row| row.lease_id(lease_id.node) != lease_id || row.is_leaving())
+        {
             return Outcome::Nothing;
         }
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(self.stamp, self.rules);
-        if pool.lease_mut(who).permits_unsettled || pool.is_backing_off() || !pool.covers(amounts) {
+        if pool.lease_mut(lease_id).permits_unsettled || pool.is_backing_off() || !pool.covers(amounts) {
             return Outcome::Short;
         }
         pool.take(amounts);
-        pool.lease_mut(who).grant(amounts);
+        pool.lease_mut(lease_id).grant(amounts);
         Outcome::Done
     }
 
     /// Atomically reserves a request's maximum usage from its pool and from all of its caller's limits.
     pub(crate) fn reserve(
         &mut self,
-        who: LeaseId,
+        lease_id: LeaseId,
         seq: u64,
         id: PoolId,
         spend: Spend,
         tenants: &Tenants,
-        short: &mut BTreeSet<PoolId>,
+        exhausted_pools: &mut BTreeSet<PoolId>,
     ) -> Outcome {
-        let Some(row) = self.nodes.get(&who.node).filter(|row| row.lease_id(who.node) == who && !row.fenced) else {
-            return Outcome::Stale(self.nodes.get(&who.node).map(|row| row.epoch));
+        let Some(row) =
+            self.nodes.get(&lease_id.node).filter(|row| row.lease_id(lease_id.node) == lease_id && !row.fenced)
+        else {
+            return Outcome::Stale(self.nodes.get(&lease_id.node).map(|row| row.epoch));
         };
         // A duplicate operation reserves nothing. It returns the original hold until the node starts the request, and
         // `Nothing` after that.
-        if let Some(open) = row.open.get(&seq).filter(|open| open.attached && open.epoch == who.epoch) {
+        if let Some(open) = row.open.get(&seq).filter(|open| open.attached && open.epoch == lease_id.epoch) {
             return Outcome::Reserved(open.hold());
         }
         if row.open.contains_key(&seq) || row.has_ended(seq) {
@@ -53,31 +56,36 @@ impl State {
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(now, rules);
         let amounts = pool.cost(spend);
-        if short.contains(&id) || pool.backoff_until(now, rules).is_some() || !pool.can_admit(amounts, rules) {
-            short.insert(id);
+        if exhausted_pools.contains(&id) || pool.backoff_until(now, rules).is_some() || !pool.can_admit(amounts, rules)
+        {
+            exhausted_pools.insert(id);
             return Outcome::Short;
         }
-        if let Some(refused) = self.check_tenants(CallerAmounts::request(spend), tenants) {
-            return refused;
+        if let Some(rejection) = self.check_tenants(CallerAmounts::request(spend), tenants) {
+            return rejection;
         }
 
         // Every limit has capacity, so reserve from all of them. From release 3, the request's units of its caller's
         // rate limits are leased until the node starts the request.
         let rates_leased = self.has_release(3);
-        let reservation = self.reserve_caller_limits(who, CallerAmounts::request(spend), tenants, rates_leased);
+        let reservation = self.reserve_caller_limits(lease_id, CallerAmounts::request(spend), tenants, rates_leased);
         if let Some(pool) = self.pools.get_mut(&id) {
             pool.take(amounts);
             pool.attached_permits += amounts.permits;
             pool.advance_backoff(now);
         }
-        self.open_reservation(who, seq, Reservation { pool: id, amounts, attached: true, rates_leased, ..reservation })
+        self.open_reservation(
+            lease_id,
+            seq,
+            Reservation { pool: id, amounts, attached: true, rates_leased, ..reservation },
+        )
     }
 
     /// Reserves amounts that the caller's limits have already allowed, without taking any pool units. If `is_lent` is
     /// set, rate units are leased instead of spent.
     pub(super) fn reserve_caller_limits(
         &mut self,
-        who: LeaseId,
+        lease_id: LeaseId,
         amounts: CallerAmounts,
         tenants: &Tenants,
         is_lent: bool,
@@ -91,8 +99,8 @@ impl State {
             let tenant = self.tenant(limits);
             let hold = tenant.take(amounts, is_lent, windows, mark);
             let left = &mut left[usize::from(limits.scope.kind == ScopeKind::Session)];
-            for (least, unit) in left.iter_mut().zip([QuotaUnit::Money, QuotaUnit::Tokens]) {
-                *least = least.iter().copied().chain(tenant.quota_left(unit)).min();
+            for (lowest, unit) in left.iter_mut().zip([QuotaUnit::Money, QuotaUnit::Tokens]) {
+                *lowest = lowest.iter().copied().chain(tenant.quota_left(unit)).min();
             }
             hold
         };
@@ -100,7 +108,7 @@ impl State {
         let [[budget_left, quota_left], session_left] = left;
         Reservation {
             pool: PoolId::default(),
-            epoch: who.epoch,
+            epoch: lease_id.epoch,
             amounts: Amounts::default(),
             attached: false,
             tenants: holds,
@@ -133,9 +141,9 @@ impl State {
         }
     }
 
-    pub(super) fn open_reservation(&mut self, who: LeaseId, seq: u64, reservation: Reservation) -> Outcome {
+    pub(super) fn open_reservation(&mut self, lease_id: LeaseId, seq: u64, reservation: Reservation) -> Outcome {
         let hold = reservation.hold();
-        if let Some(row) = self.nodes.get_mut(&who.node) {
+        if let Some(row) = self.nodes.get_mut(&lease_id.node) {
             row.open.insert(seq, Box::new(reservation));
         }
         Outcome::Reserved(hold)

@@ -60,8 +60,8 @@ impl Session {
 
     /// Returns the session's effective lifetime limit for a quota.
     pub(super) fn effective_limit(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
-        let place = usize::from(kind.is_budget());
-        self.asked[place].map_or(limit.most, |asked| asked.min(limit.most)).saturating_add(self.added[place])
+        let index = usize::from(kind.is_budget());
+        self.asked[index].map_or(limit.most, |requested| requested.min(limit.most)).saturating_add(self.added[index])
     }
 
     /// Returns whether the session's retention period has passed since its last request (rule o).
@@ -113,9 +113,9 @@ impl State {
 
     /// Returns whether the key can start another session today, according to this node's ledger.
     pub fn can_start_session(&self, scope: Scope, is_sub_agent: bool, per_day: u64) -> bool {
-        let (place, most) = daily_limit(is_sub_agent, per_day);
+        let (index, max_sessions) = daily_limit(is_sub_agent, per_day);
         let shared = self.tenants.get(&scope.shared_session(self.windows.day));
-        shared.and_then(|row| row.session.as_deref()).is_none_or(|session| session.others[place] < most)
+        shared.and_then(|row| row.session.as_deref()).is_none_or(|session| session.others[index] < max_sessions)
     }
 
     /// Returns whether a session ended so long ago that only its name is still recorded.
@@ -134,19 +134,19 @@ impl State {
         view(scope, self.tenants.get(&scope)?)
     }
 
-    /// Returns up to `most` sessions that follow `after`, restricted to one key if `key` is set. A day's shared session
-    /// is included only if it was used.
-    pub fn sessions_after(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
+    /// Returns up to `max_sessions` sessions that follow `after`, restricted to one key if `key` is set. A day's shared
+    /// session is included only if it was used.
+    pub fn sessions_after(&self, key: Option<[u8; 16]>, after: Option<Scope>, max_sessions: usize) -> Vec<SessionView> {
         let first = key.map_or([0; 16], |key| Scope::session(key, [0; 8]).id);
         let last = key.map_or([u8::MAX; 16], |key| Scope::session(key, [u8::MAX; 8]).id);
         let scope = |id| Scope { kind: ScopeKind::Session, id };
         let rows = self.tenants.range(after.unwrap_or(scope(first)).max(scope(first))..=scope(last));
-        let behind = rows.filter(|(scope, _)| Some(**scope) != after);
+        let following = rows.filter(|(scope, _)| Some(**scope) != after);
         let was_used = |session: &SessionView| {
             let is_used = |quota: &super::QuotaView| quota.used + quota.pending > 0;
             session.shared_on.is_none() || session.permits > 0 || session.quotas.iter().any(is_used)
         };
-        behind.filter_map(|(&scope, tenant)| view(scope, tenant)).filter(was_used).take(most).collect()
+        following.filter_map(|(&scope, tenant)| view(scope, tenant)).filter(was_used).take(max_sessions).collect()
     }
 
     /// Starts a session unless it has already started. If the key has reached its daily session limit, no session is
@@ -170,12 +170,12 @@ impl State {
         if scope != shared {
             let parent = start.parent.filter(|parent| self.tenants.contains_key(parent));
             let is_deep = parent.is_some_and(|parent| self.session_chain(parent).len() >= DEPTH_MAX);
-            let (place, most) = daily_limit(start.parent.is_some(), start.per_day);
+            let (index, max_sessions) = daily_limit(start.parent.is_some(), start.per_day);
             let day = self.tenant(&TenantLimits { scope: shared, ..*limits });
-            let Some(others) = day.session.as_mut().map(|session| &mut session.others[place]) else {
+            let Some(others) = day.session.as_mut().map(|session| &mut session.others[index]) else {
                 return Outcome::Nothing;
             };
-            if *others >= most || is_deep || start.parent != parent {
+            if *others >= max_sessions || is_deep || start.parent != parent {
                 return Outcome::Nothing;
             }
             *others += 1;
@@ -212,9 +212,9 @@ impl State {
         let windows = self.windows;
         let rules = self.rules;
         let first = Scope { kind: ScopeKind::Session, id: [0; 16] };
-        let over = self.tenants.range(first..).filter(|(_, tenant)| tenant.is_expired(windows, rules));
-        let over: Vec<(Scope, bool)> = over.map(|(&scope, tenant)| (scope, has_ended(tenant))).collect();
-        for (scope, has_ended) in over {
+        let expired = self.tenants.range(first..).filter(|(_, tenant)| tenant.is_expired(windows, rules));
+        let expired: Vec<(Scope, bool)> = expired.map(|(&scope, tenant)| (scope, has_ended(tenant))).collect();
+        for (scope, has_ended) in expired {
             self.tenants.remove(&scope);
             if has_ended {
                 self.ended_sessions.insert(scope, windows.day + NAME_BLOCKED_DAYS);

@@ -144,12 +144,12 @@ impl Pool {
         // A smaller share can be announced at any time. A larger share is announced only when all shares fit within the
         // limits and the outstanding leases fit within the reduced common part. An owner's next change starts only
         // after it has acknowledged the previous change.
-        let has_room = shared.is_within(ShareSize::from_limits(Some(limits))) && self.is_within_common();
+        let has_capacity = shared.is_within(ShareSize::from_limits(Some(limits))) && self.is_within_common();
         for node in owners {
             let target = target(&self.sharing, node, limits);
             let share = self.sharing.shares.entry(node).or_default();
             let shrinks = ShareSize::from_limits(target).is_within(ShareSize::from_limits(share.held));
-            if share.next.is_none() && share.held != target && (shrinks || has_room) {
+            if share.next.is_none() && share.held != target && (shrinks || has_capacity) {
                 share.next = Some((index, target));
                 if !rules.owners_acknowledge {
                     share.held = target;
@@ -175,7 +175,7 @@ impl Pool {
             _ => true,
         };
         self.buckets().into_iter().zip(self.common.rates()).all(fits)
-            && self.common.concurrent.is_none_or(|most| self.permits_out() <= most)
+            && self.common.concurrent.is_none_or(|max| self.permits_out() <= max)
     }
 
     /// Records that an owner has written share `version` to disk. Returns whether that version was the pending share.
@@ -222,8 +222,8 @@ impl State {
             pool.advance(now, rules);
             pool.reshare(index, &leaving, rules)
         };
-        let behind = self.pools.pools_to_reshare(index, &leaving);
-        self.pools_version += self.pools.change(&behind, advance);
+        let stale_pools = self.pools.pools_to_reshare(index, &leaving);
+        self.pools_version += self.pools.change(&stale_pools, advance);
         #[cfg(test)]
         if rules.owners_acknowledge && self.pools.is_small() {
             let mut again = self.pools.clone();

@@ -36,8 +36,9 @@ pub(crate) struct LentSlice {
 
 impl State {
     /// Atomically reserves a slice of a caller's limits for a node. A duplicate operation returns the same hold.
-    pub(crate) fn lend(&mut self, who: LeaseId, seq: u64, amounts: CallerAmounts, tenants: &Tenants) -> Outcome {
-        let Some(row) = self.nodes.get(&who.node).filter(|row| row.lease_id(who.node) == who && !row.is_leaving())
+    pub(crate) fn lend(&mut self, lease_id: LeaseId, seq: u64, amounts: CallerAmounts, tenants: &Tenants) -> Outcome {
+        let Some(row) =
+            self.nodes.get(&lease_id.node).filter(|row| row.lease_id(lease_id.node) == lease_id && !row.is_leaving())
         else {
             return Outcome::Nothing;
         };
@@ -48,21 +49,21 @@ impl State {
             return Outcome::Nothing;
         }
         // The ledger might have newer limits than the node, which would then admit requests under the old limits.
-        let is_of_tokens = amounts.is_tokens_only();
+        let is_tokens_only = amounts.is_tokens_only();
         let is_lendable = |limits: &TenantLimits| {
             let known = self.tenant(limits).limits;
-            if is_of_tokens { known.has_only_token_quotas() } else { known == *limits && known.is_lendable() }
+            if is_tokens_only { known.has_only_token_quotas() } else { known == *limits && known.is_lendable() }
         };
         if !tenants.iter().all(is_lendable) {
             return Outcome::Nothing;
         }
-        if let Some(refused) = self.check_tenants(amounts, tenants) {
-            return refused;
+        if let Some(rejection) = self.check_tenants(amounts, tenants) {
+            return rejection;
         }
         let CallerAmounts { requests, permits, .. } = amounts;
         let slice = LentSlice { requests, permits, overrun: 0, is_leased: true };
-        let reservation = self.reserve_caller_limits(who, amounts, tenants, !is_of_tokens);
-        self.open_reservation(who, seq, Reservation { slice: (!is_of_tokens).then_some(slice), ..reservation })
+        let reservation = self.reserve_caller_limits(lease_id, amounts, tenants, !is_tokens_only);
+        self.open_reservation(lease_id, seq, Reservation { slice: (!is_tokens_only).then_some(slice), ..reservation })
     }
 
     /// Releases the part of a slice that a node has returned. An outdated report changes nothing.
@@ -204,12 +205,12 @@ impl Tenant {
     }
 
     /// Reduces the quota that a slice holds.
-    fn lower_quotas(&mut self, hold: &mut TenantHold, most: crate::model::Spend) {
-        let kept = hold.spend.cap_at(most);
+    fn lower_quotas(&mut self, hold: &mut TenantHold, max: crate::model::Spend) {
+        let kept = hold.spend.cap_at(max);
         for quota in &mut self.quotas {
             if let Some(window) = hold.quotas.window(quota.kind) {
-                let given_back = quota.kind.units(hold.spend) - quota.kind.units(kept);
-                quota.settle(window, given_back, 0);
+                let released = quota.kind.units(hold.spend) - quota.kind.units(kept);
+                quota.settle(window, released, 0);
             }
         }
         hold.spend = kept;
@@ -245,10 +246,10 @@ impl Tenant {
         let amounts = of_rates.into_iter().fold(of_quotas, |amounts, (bucket, unit)| {
             bucket.map_or(amounts, |bucket| amounts.scale_to_fit(unit, bucket.lendable().saturating_sub(unit(take))))
         });
-        let permits = self.limits.concurrent.map_or(amounts.permits, |most| {
+        let permits = self.limits.concurrent.map_or(amounts.permits, |max| {
             let lost: u64 = self.lost.iter().map(|&(_, permits)| permits).sum();
             let out = self.permits.saturating_add(lost).saturating_add(take.permits);
-            amounts.permits.min(most.saturating_sub(out) / 2).min((most - most / 4).saturating_sub(out))
+            amounts.permits.min(max.saturating_sub(out) / 2).min((max - max / 4).saturating_sub(out))
         });
         CallerAmounts { permits, ..amounts }
     }

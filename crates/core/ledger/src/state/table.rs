@@ -73,10 +73,10 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         K: Borrow<Q>,
     {
         // Use a range lookup to get the stored key, because the argument is only a borrowed form of it.
-        let mut from_it = self.slots.range_mut::<Q, _>((Bound::Included(key), Bound::Unbounded));
-        let (own, slot) = from_it.next().filter(|(own, _)| (*own).borrow() == key)?;
+        let mut range = self.slots.range_mut::<Q, _>((Bound::Included(key), Bound::Unbounded));
+        let (stored_key, slot) = range.next().filter(|(stored_key, _)| (*stored_key).borrow() == key)?;
         if !slot.touched {
-            self.touched.insert(own.clone());
+            self.touched.insert(stored_key.clone());
         }
         Some(slot.touch())
     }
@@ -119,10 +119,10 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         self.iter_mut().map(|(_, row)| row)
     }
 
-    /// Returns a mutable iterator over the rows that match `is_meant`. Other rows are not marked as touched.
-    pub(crate) fn iter_mut_where(&mut self, is_meant: impl Fn(&V) -> bool) -> impl Iterator<Item = (&K, &mut V)> {
+    /// Returns a mutable iterator over the rows that match `predicate`. Other rows are not marked as touched.
+    pub(crate) fn iter_mut_where(&mut self, predicate: impl Fn(&V) -> bool) -> impl Iterator<Item = (&K, &mut V)> {
         let touched = &mut self.touched;
-        self.slots.iter_mut().filter(move |(_, slot)| is_meant(&slot.row)).map(|(key, slot)| {
+        self.slots.iter_mut().filter(move |(_, slot)| predicate(&slot.row)).map(|(key, slot)| {
             if !slot.touched {
                 touched.insert(key.clone());
             }
@@ -130,16 +130,16 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         })
     }
 
-    pub(crate) fn retain(&mut self, stays: impl Fn(&K, &V) -> bool) {
+    pub(crate) fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) {
         let sum = &mut self.sum;
         let touched = &mut self.touched;
         self.slots.retain(|key, slot| {
-            let stays = stays(key, &slot.row);
-            if !stays {
+            let keep = keep(key, &slot.row);
+            if !keep {
                 *sum = sum.wrapping_sub(slot.hash);
                 touched.remove(key);
             }
-            stays
+            keep
         });
     }
 

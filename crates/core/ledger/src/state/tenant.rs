@@ -175,11 +175,11 @@ impl Tenant {
             // The maximum usage of running requests counts as used (rule m).
             let held = if rules.holds_count { held.saturating_add(kind.total_units(queued)) } else { 0 };
             let wanted = used.saturating_add(kind.total_units(amounts));
-            let most = self.effective_limit(kind, limit);
-            if wanted > most {
+            let max = self.effective_limit(kind, limit);
+            if wanted > max {
                 return Some((kind.dimension(), self.next_window(kind)));
             }
-            if wanted.saturating_add(held) > most && held_up.is_none() {
+            if wanted.saturating_add(held) > max && held_up.is_none() {
                 // Running requests rarely use all the tokens or budget that they hold, but each one does count toward a
                 // request quota.
                 let is_spent = kind.unit() == QuotaUnit::Requests;
@@ -207,10 +207,10 @@ impl Tenant {
             let cost = costs[kind];
             let wanted = cost.saturating_add(queued[kind]);
             if !(bucket.covers(wanted) || queued[kind] == 0 && bucket.can_admit(cost, rules)) {
-                let most = if rules.large_requests_go { bucket.limit.request_max() } else { bucket.limit.burst };
+                let max = if rules.large_requests_go { bucket.limit.request_max() } else { bucket.limit.burst };
                 let retry = match bucket.admission_time(wanted, rules) {
                     Some(at) => Retry::At(at),
-                    None if cost > most => Retry::Never(most),
+                    None if cost > max => Retry::Never(max),
                     // The request would fit alone but never together with the queued requests, so some of those must
                     // complete first.
                     None => Retry::OnRelease,
@@ -221,8 +221,8 @@ impl Tenant {
         None
     }
 
-    /// Reserves amounts that `refuses` has allowed, as reservation number `mark`. If `is_lent` is set, rate units are
-    /// leased instead of spent.
+    /// Reserves amounts that `rejecting_limit` has allowed, as reservation number `mark`. If `is_lent` is set, rate
+    /// units are leased instead of spent.
     pub(crate) fn take(&mut self, amounts: CallerAmounts, is_lent: bool, windows: Windows, mark: u64) -> TenantHold {
         let limits = self.limits;
         let spend = amounts.spend;
@@ -374,8 +374,8 @@ impl Tenant {
 
     /// Returns the tenant's current windows, given the cluster's windows. A window never moves backward, so a day that
     /// has started continues even if the tenant's clock is set back.
-    pub(crate) fn windows(&self, group: Windows) -> Windows {
-        let windows = self.limits.windows(group);
+    pub(crate) fn windows(&self, cluster_windows: Windows) -> Windows {
+        let windows = self.limits.windows(cluster_windows);
         self.quotas.iter().fold(windows, |windows, quota| windows.advance_to(quota.kind, quota.now.index))
     }
 
@@ -408,8 +408,8 @@ impl Tenant {
     /// from the key store.
     pub(crate) fn is_idle(&self, windows: Windows, now: Stamp) -> bool {
         let is_known = self.set_on.is_none_or(|day| windows.day > day + 1);
-        let own = self.windows(windows);
-        let quota_idle = self.quotas.iter().all(|quota| quota.is_empty(own));
+        let local_windows = self.windows(windows);
+        let quota_idle = self.quotas.iter().all(|quota| quota.is_empty(local_windows));
         let buckets_full = self.buckets().into_iter().flatten().all(|bucket| bucket.is_full_at(now));
         is_known && self.permits == 0 && self.lost.is_empty() && quota_idle && buckets_full
     }

@@ -71,43 +71,43 @@ impl TimeRules {
     }
 
     /// Returns the value that an active schedule gives to a setting, and the name of that schedule.
-    pub fn value(&self, of: &TimedSubject, kind: TimedKind) -> Option<(TimedValue, &Arc<str>)> {
-        let in_force = self.rules.iter().rev().filter(|rule| self.in_force.contains(&rule.name));
-        let mut set = in_force.flat_map(|rule| rule.sets.iter().map(move |(subject, value)| (subject, value, rule)));
-        let (_, value, rule) = set.find(|(subject, value, _)| *subject == of && value.kind() == kind)?;
+    pub fn value(&self, wanted: &TimedSubject, kind: TimedKind) -> Option<(TimedValue, &Arc<str>)> {
+        let active = self.rules.iter().rev().filter(|rule| self.in_force.contains(&rule.name));
+        let mut set = active.flat_map(|rule| rule.sets.iter().map(move |(subject, value)| (subject, value, rule)));
+        let (_, value, rule) = set.find(|(subject, value, _)| *subject == wanted && value.kind() == kind)?;
         Some((*value, &rule.name))
     }
 
     /// Returns `None` if a setting has no manual override. Otherwise, returns whether the override persists across
     /// schedule transitions. Schedules do not change an overridden setting.
-    pub fn manual_override(&self, of: &TimedSubject, kind: TimedKind) -> Option<bool> {
-        self.by_hand.get(&(of.clone(), kind)).copied()
+    pub fn manual_override(&self, subject: &TimedSubject, kind: TimedKind) -> Option<bool> {
+        self.by_hand.get(&(subject.clone(), kind)).copied()
     }
 
     /// Returns the base value of a pool's setting, if an active schedule overrides that setting.
-    pub fn base_value(&self, of: &TimedSubject, kind: TimedKind) -> Option<TimedValue> {
-        self.own.get(&(of.clone(), kind)).copied()
+    pub fn base_value(&self, subject: &TimedSubject, kind: TimedKind) -> Option<TimedValue> {
+        self.own.get(&(subject.clone(), kind)).copied()
     }
 
     /// Returns all values that the active schedules set.
     fn values(&self) -> BTreeMap<SettingKey, TimedValue> {
-        let in_force = self.rules.iter().filter(|rule| self.in_force.contains(&rule.name));
-        in_force.flat_map(|rule| &rule.sets).map(|(of, value)| ((of.clone(), value.kind()), *value)).collect()
+        let active = self.rules.iter().filter(|rule| self.in_force.contains(&rule.name));
+        active.flat_map(|rule| &rule.sets).map(|(subject, value)| ((subject.clone(), value.kind()), *value)).collect()
     }
 
-    fn has_setting(&self, place: &SettingKey) -> bool {
-        self.rules.iter().flat_map(|rule| &rule.sets).any(|(of, value)| *of == place.0 && value.kind() == place.1)
+    fn has_setting(&self, key: &SettingKey) -> bool {
+        self.rules.iter().flat_map(|rule| &rule.sets).any(|(subject, value)| *subject == key.0 && value.kind() == key.1)
     }
 
-    fn set(&mut self, rule: &TimeRule, over: u64, limits: &[TenantLimits]) -> Outcome {
-        let place = self.rules.binary_search_by(|known| known.name.cmp(&rule.name));
-        if over != self.version || (place.is_err() && self.rules.len() >= TIME_RULES_MAX) {
+    fn set(&mut self, rule: &TimeRule, base_version: u64, limits: &[TenantLimits]) -> Outcome {
+        let index = self.rules.binary_search_by(|known| known.name.cmp(&rule.name));
+        if base_version != self.version || (index.is_err() && self.rules.len() >= TIME_RULES_MAX) {
             return Outcome::Nothing;
         }
-        match place {
+        match index {
             // If the schedule's hours have changed, the nodes will soon report that from their clocks.
-            Ok(place) => self.rules[place] = rule.clone(),
-            Err(place) => self.rules.insert(place, rule.clone()),
+            Ok(index) => self.rules[index] = rule.clone(),
+            Err(index) => self.rules.insert(index, rule.clone()),
         }
         for limits in limits {
             let tenant = self.tenants.entry(limits.scope).or_insert(ScheduledTenant { own: *limits, limits: *limits });
@@ -128,8 +128,8 @@ impl TimeRules {
     fn mark_changed(&mut self) -> Outcome {
         // The nodes' earlier reports referred to the previous schedules.
         self.shown.clear();
-        let by_hand = std::mem::take(&mut self.by_hand);
-        self.by_hand = by_hand.into_iter().filter(|(place, _)| self.has_setting(place)).collect();
+        let overrides = std::mem::take(&mut self.by_hand);
+        self.by_hand = overrides.into_iter().filter(|(key, _)| self.has_setting(key)).collect();
         self.version += 1;
         Outcome::Done
     }
@@ -138,36 +138,36 @@ impl TimeRules {
     /// voters report the same set.
     fn record_vote(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
         let is_known = |name: &&Arc<str>| self.rules.iter().any(|rule| rule.name == **name);
-        let shown: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
-        if !voters.contains(&node) || *self.reported_by(node) == shown {
+        let reported: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
+        if !voters.contains(&node) || *self.reported_by(node) == reported {
             return Outcome::Nothing;
         }
         self.shown.retain(|node, _| voters.contains(node));
-        if shown == self.in_force {
+        if reported == self.in_force {
             self.shown.remove(&node);
             return Outcome::Done;
         }
-        self.shown.insert(node, shown.clone());
-        let agreeing = self.shown.values().filter(|other| **other == shown).count();
+        self.shown.insert(node, reported.clone());
+        let agreeing = self.shown.values().filter(|other| **other == reported).count();
         if agreeing > voters.len() / 2 || !switches.clocks_agree {
-            self.in_force = shown;
+            self.in_force = reported;
             self.shown.clear();
             self.version += 1;
         }
         Outcome::Done
     }
 
-    fn set_override(&mut self, of: &TimedSubject, kinds: &[TimedKind], keep: bool) -> Outcome {
+    fn set_override(&mut self, subject: &TimedSubject, kinds: &[TimedKind], keep: bool) -> Outcome {
         let values = self.values();
         for kind in kinds {
-            let place = (of.clone(), *kind);
+            let key = (subject.clone(), *kind);
             // An override is needed only if an active schedule sets the value, or if the override is persistent and any
             // schedule sets the value.
-            let is_ruled = if keep { self.has_setting(&place) } else { values.contains_key(&place) };
+            let is_ruled = if keep { self.has_setting(&key) } else { values.contains_key(&key) };
             if is_ruled {
-                self.by_hand.insert(place, keep);
+                self.by_hand.insert(key, keep);
             } else {
-                self.by_hand.remove(&place);
+                self.by_hand.remove(&key);
             }
         }
         self.version += 1;
@@ -203,17 +203,17 @@ impl TimeRules {
     /// Stores new base limits from the key store for a tenant, and recalculates its effective limits.
     fn set_base_limits(&mut self, limits: &TenantLimits) {
         self.version += 1;
-        let own = TenantLimits { version: limits.store_version(), ..*limits };
-        let limits = self.apply_values(own, &self.values());
-        self.tenants.insert(own.scope, ScheduledTenant { own, limits });
+        let base = TenantLimits { version: limits.store_version(), ..*limits };
+        let limits = self.apply_values(base, &self.values());
+        self.tenants.insert(base.scope, ScheduledTenant { own: base, limits });
     }
 
     /// Returns a tenant's base limits with the active scheduled `values` applied.
-    fn apply_values(&self, own: TenantLimits, values: &BTreeMap<SettingKey, TimedValue>) -> TenantLimits {
-        let mut limits = own;
-        let of = TimedSubject::Tenant(own.scope);
-        for (place, value) in values.iter().filter(|(place, _)| place.0 == of && !self.by_hand.contains_key(place)) {
-            debug_assert_eq!(place.1, value.kind());
+    fn apply_values(&self, base: TenantLimits, values: &BTreeMap<SettingKey, TimedValue>) -> TenantLimits {
+        let mut limits = base;
+        let subject = TimedSubject::Tenant(base.scope);
+        for (key, value) in values.iter().filter(|(key, _)| key.0 == subject && !self.by_hand.contains_key(key)) {
+            debug_assert_eq!(key.1, value.kind());
             value.set_in_tenant(&mut limits);
         }
         limits.with_schedule_version(self.version)
@@ -223,25 +223,25 @@ impl TimeRules {
     ///
     /// Returns the limits that changed, each with whether a schedule still refers to the tenant.
     fn update_tenants(&mut self, values: &BTreeMap<SettingKey, TimedValue>) -> Vec<(TenantLimits, bool)> {
-        let named = self.rules.iter().flat_map(|rule| &rule.sets).filter_map(|(of, _)| match of {
+        let referenced = self.rules.iter().flat_map(|rule| &rule.sets).filter_map(|(subject, _)| match subject {
             TimedSubject::Tenant(scope) => Some(*scope),
             TimedSubject::Pool(_) | TimedSubject::Tier(_) => None,
         });
-        let named: BTreeSet<Scope> = named.collect();
-        for &scope in &named {
-            let own = TenantLimits::unlimited(scope, 0);
-            self.tenants.entry(scope).or_insert(ScheduledTenant { own, limits: own });
+        let referenced: BTreeSet<Scope> = referenced.collect();
+        for &scope in &referenced {
+            let base = TenantLimits::unlimited(scope, 0);
+            self.tenants.entry(scope).or_insert(ScheduledTenant { own: base, limits: base });
         }
         let mut changed = Vec::new();
         for (scope, mut tenant) in std::mem::take(&mut self.tenants) {
-            let is_named = named.contains(&scope);
+            let is_referenced = referenced.contains(&scope);
             let limits = self.apply_values(tenant.own, values);
             let is_same = TenantLimits { version: limits.version, ..tenant.limits } == limits;
-            if !is_same || tenant.limits.store_version() != tenant.own.version || !is_named {
+            if !is_same || tenant.limits.store_version() != tenant.own.version || !is_referenced {
                 tenant.limits = limits;
-                changed.push((limits, is_named));
+                changed.push((limits, is_referenced));
             }
-            if is_named {
+            if is_referenced {
                 self.tenants.insert(scope, tenant);
             }
         }
@@ -263,15 +263,17 @@ impl State {
         let outcome = match change {
             TimeRuleChange::Set { rule, over, limits } => rules.set(rule, *over, limits),
             TimeRuleChange::Remove(name) => rules.remove(name),
-            TimeRuleChange::Show { node, voters, rules: shown } => rules.record_vote(*node, voters, shown, switches),
-            TimeRuleChange::Hold { of, kinds, keep, limits } => {
+            TimeRuleChange::Show { node, voters, rules: reported } => {
+                rules.record_vote(*node, voters, reported, switches)
+            }
+            TimeRuleChange::Hold { of: pool_subject, kinds, keep, limits } => {
                 limits.iter().for_each(|limits| _ = rules.resolve_limits(limits));
-                rules.set_override(of, kinds, *keep)
+                rules.set_override(pool_subject, kinds, *keep)
             }
             TimeRuleChange::SetBase { pool, limits } => {
-                let of = TimedSubject::Pool(pool.clone());
-                for ((_, kind), own) in rules.own.iter_mut().filter(|((subject, _), _)| *subject == of) {
-                    *own = kind.pool_value(limits).unwrap_or(*own);
+                let pool_subject = TimedSubject::Pool(pool.clone());
+                for ((_, kind), base) in rules.own.iter_mut().filter(|((subject, _), _)| *subject == pool_subject) {
+                    *base = kind.pool_value(limits).unwrap_or(*base);
                 }
                 Outcome::Done
             }
@@ -285,16 +287,16 @@ impl State {
     /// Updates pools and tenants for every scheduled value that differs from its value in `before`.
     fn apply_time_rules(&mut self, before: &BTreeMap<SettingKey, TimedValue>) {
         let values = self.time_rules.values();
-        let places: BTreeSet<&SettingKey> = before.keys().chain(values.keys()).collect();
-        let edges = places.into_iter().filter(|place| before.get(place) != values.get(place));
+        let keys: BTreeSet<&SettingKey> = before.keys().chain(values.keys()).collect();
+        let changed_keys = keys.into_iter().filter(|key| before.get(key) != values.get(key));
         let mut of_pools: BTreeMap<Arc<str>, Vec<TimedKind>> = BTreeMap::new();
-        for place in edges {
+        for key in changed_keys {
             // A manual override ends at this transition, unless it is persistent.
-            if self.time_rules.by_hand.get(place) == Some(&false) {
-                self.time_rules.by_hand.remove(place);
+            if self.time_rules.by_hand.get(key) == Some(&false) {
+                self.time_rules.by_hand.remove(key);
             }
-            if let TimedSubject::Pool(name) = &place.0 {
-                of_pools.entry(name.clone()).or_default().push(place.1);
+            if let TimedSubject::Pool(name) = &key.0 {
+                of_pools.entry(name.clone()).or_default().push(key.1);
             }
         }
         for (name, kinds) in of_pools {
@@ -303,13 +305,13 @@ impl State {
 
         let tenants = self.time_rules.update_tenants(&values);
         self.limits_version += u64::from(!tenants.is_empty());
-        for (limits, is_named) in tenants {
-            if is_named && !self.tenants.contains_key(&limits.scope) {
+        for (limits, is_referenced) in tenants {
+            if is_referenced && !self.tenants.contains_key(&limits.scope) {
                 continue;
             }
             let day = self.windows.day;
             let tenant = self.tenant(&limits);
-            if !is_named {
+            if !is_referenced {
                 // Keep the row, because nodes might send the scheduled limits for a while longer.
                 tenant.set_on = Some(day);
             }
@@ -318,10 +320,10 @@ impl State {
 
     /// Applies the active schedules to a newly created pool.
     pub(super) fn apply_rules_to_pool(&mut self, name: &Arc<str>) {
-        let of = TimedSubject::Pool(name.clone());
-        self.time_rules.own.retain(|place, _| place.0 != of);
+        let subject = TimedSubject::Pool(name.clone());
+        self.time_rules.own.retain(|key, _| key.0 != subject);
         let values = self.time_rules.values();
-        let kinds: Vec<TimedKind> = values.keys().filter(|place| place.0 == of).map(|place| place.1).collect();
+        let kinds: Vec<TimedKind> = values.keys().filter(|key| key.0 == subject).map(|key| key.1).collect();
         self.set_scheduled_limits(name, &kinds, &values);
     }
 
@@ -339,15 +341,15 @@ impl State {
         let rules = &mut self.time_rules;
         for kind in kinds {
             let Some(now) = kind.pool_value(&before) else { continue };
-            let place = (TimedSubject::Pool(name.clone()), *kind);
-            let is_kept = rules.by_hand.contains_key(&place);
-            let own = rules.own.remove(&place).filter(|_| !is_kept).unwrap_or(now);
-            let by_rule = values.get(&place);
+            let key = (TimedSubject::Pool(name.clone()), *kind);
+            let is_kept = rules.by_hand.contains_key(&key);
+            let base = rules.own.remove(&key).filter(|_| !is_kept).unwrap_or(now);
+            let by_rule = values.get(&key);
             if by_rule.is_some() {
-                rules.own.insert(place, own);
+                rules.own.insert(key, base);
             }
             if !is_kept {
-                by_rule.copied().unwrap_or(own).set_in_pool(&mut limits);
+                by_rule.copied().unwrap_or(base).set_in_pool(&mut limits);
             }
         }
         if limits != before {

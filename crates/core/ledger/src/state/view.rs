@@ -170,18 +170,24 @@ impl State {
         self.pools.iter().map(|(&id, pool)| pool_view(id, pool, now, self.active_rules())).collect()
     }
 
-    /// Returns up to `most` pools with IDs above `after` as of `now`, each with the number of permits that `node`
+    /// Returns up to `max_pools` pools with IDs above `after` as of `now`, each with the number of permits that `node`
     /// holds.
     ///
     /// The result is paginated because a reader blocks log entries from being applied.
-    pub fn pools_after(&self, after: Option<PoolId>, most: usize, now: Stamp, node: NodeId) -> Vec<(PoolView, u64)> {
+    pub fn pools_after(
+        &self,
+        after: Option<PoolId>,
+        max_pools: usize,
+        now: Stamp,
+        node: NodeId,
+    ) -> Vec<(PoolView, u64)> {
         let first = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut attached: BTreeMap<PoolId, u64> = BTreeMap::new();
         let open = self.nodes.get(&node).into_iter().flat_map(|row| row.open.values());
         for reservation in open.filter(|reservation| reservation.attached) {
             *attached.entry(reservation.pool).or_default() += reservation.amounts.permits;
         }
-        let pools = self.pools.range((first, Bound::Unbounded)).take(most).map(|(&id, pool)| {
+        let pools = self.pools.range((first, Bound::Unbounded)).take(max_pools).map(|(&id, pool)| {
             let leased = pool.leases.get(&node).map_or(0, |lease| lease.permits.outstanding());
             (pool_view(id, pool, now, self.active_rules()), leased + attached.get(&id).copied().unwrap_or(0))
         });
@@ -252,14 +258,17 @@ impl State {
         })
     }
 
-    /// Returns the quotas of up to `most` tenants that follow `after`, in scope order. Sessions are excluded.
-    pub fn quotas_after(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaView>)> {
+    /// Returns the quotas of up to `max_tenants` tenants that follow `after`, in scope order. Sessions are excluded.
+    pub fn quotas_after(&self, after: Option<Scope>, max_tenants: usize) -> Vec<(Scope, Vec<QuotaView>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let with_quotas = self
             .tenants
             .range((from, Bound::Unbounded))
             .filter(|(_, tenant)| !tenant.quotas.is_empty() && tenant.session.is_none());
-        with_quotas.take(most).map(|(&scope, tenant)| (scope, quota_views(&self.rolled_tenant(tenant)))).collect()
+        with_quotas
+            .take(max_tenants)
+            .map(|(&scope, tenant)| (scope, quota_views(&self.rolled_tenant(tenant))))
+            .collect()
     }
 
     /// Returns the usage of every quota that has ever been limited, in both open windows. Sessions are excluded.
@@ -380,8 +389,8 @@ impl State {
 
     /// Returns the next time at which a lease expires unless it is renewed, or at which a lost permit is released.
     pub(crate) fn next_expiry(&self) -> Option<Stamp> {
-        let holding = self.nodes.iter().filter(|&(&node, row)| self.holds_units(node, row));
-        let leases = holding.map(|(_, row)| Stamp(row.renewed.0 + LEASE_US));
+        let local_pool = self.nodes.iter().filter(|&(&node, row)| self.holds_units(node, row));
+        let leases = local_pool.map(|(_, row)| Stamp(row.renewed.0 + LEASE_US));
         leases.chain(self.lost_permit_deadlines()).min()
     }
 
@@ -391,10 +400,13 @@ impl State {
     }
 
     fn lost_permit_deadlines(&self) -> impl Iterator<Item = Stamp> + '_ {
-        let pools = self.pools.with_expiring_permits().flat_map(|(_, pool)| pool.lost.iter().map(|&(back, _)| back));
+        let pools = self
+            .pools
+            .with_expiring_permits()
+            .flat_map(|(_, pool)| pool.lost.iter().map(|&(release_at, _)| release_at));
         let tenants = self.with_lost.iter().filter_map(|scope| self.tenants.get(scope));
-        let tenants = tenants.flat_map(|tenant| tenant.lost.iter().map(|&(back, _)| back));
-        let silent = self.pools.with_expiring_permits().flat_map(move |(_, pool)| {
+        let tenants = tenants.flat_map(|tenant| tenant.lost.iter().map(|&(release_at, _)| release_at));
+        let unresponsive = self.pools.with_expiring_permits().flat_map(move |(_, pool)| {
             let held =
                 pool.leases.iter().filter(|(_, lease)| lease.permits_unsettled && lease.permits.outstanding() > 0);
             held.filter_map(|(node, _)| {
@@ -403,7 +415,7 @@ impl State {
             })
         });
         let slices = self.nodes.values().filter_map(|row| self.permit_release_time(row));
-        pools.chain(tenants).chain(silent).chain(slices)
+        pools.chain(tenants).chain(unresponsive).chain(slices)
     }
 
     /// Returns whether a node holds units that would be burned, or permits that would become unsettled, if its lease
@@ -441,15 +453,15 @@ impl State {
     /// Returns a description of the first violation of L1 or L5 in any pool or tenant, if there is one.
     pub fn invariant_violation(&self) -> Option<String> {
         for pool in self.pools.values() {
-            if let Some(why) = pool.invariant_violation(self.rules) {
-                return Some(format!("{}: {why}", pool.name));
+            if let Some(reason) = pool.invariant_violation(self.rules) {
+                return Some(format!("{}: {reason}", pool.name));
             }
         }
         for tenant in self.tenants.values() {
-            if let Some(why) =
+            if let Some(reason) =
                 tenant.buckets().into_iter().flatten().find_map(|bucket| bucket.invariant_violation(self.rules))
             {
-                return Some(format!("{:?}: {why}", tenant.limits.scope));
+                return Some(format!("{:?}: {reason}", tenant.limits.scope));
             }
         }
         None

@@ -90,13 +90,13 @@ fn parse_weekday(name: &str) -> Option<usize> {
 }
 
 fn parse_time(part: &'static str, text: &str) -> Result<Time, HoursError> {
-    let wrong = || (part, format!("`{text}` is not a valid time; use the format HH:MM, e.g. 06:30"));
-    let (hour, minute) = text.split_once(':').ok_or_else(wrong)?;
+    let invalid = || (part, format!("`{text}` is not a valid time; use the format HH:MM, e.g. 06:30"));
+    let (hour, minute) = text.split_once(':').ok_or_else(invalid)?;
     let number = |digits: &str| digits.parse::<i8>().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
     let (Some(hour), Some(minute)) = (number(hour), number(minute).filter(|_| minute.len() == 2)) else {
-        return Err(wrong());
+        return Err(invalid());
     };
-    Time::new(hour, minute, 0, 0).map_err(|_| wrong())
+    Time::new(hour, minute, 0, 0).map_err(|_| invalid())
 }
 
 #[cfg(test)]

@@ -7,23 +7,23 @@ pub(crate) fn parse_scaled(text: &str, shift: i32) -> Option<u64> {
         Some((number, exponent)) => (number, exponent.parse::<i32>().ok()?),
         None => (text, 0),
     };
-    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-    let digits = [whole, part].concat();
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = [whole, fraction].concat();
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let digits = digits.trim_start_matches('0');
     // Compute the position of the decimal point, counted from the first significant digit.
-    let point = exponent.checked_add(shift)?.checked_sub(i32::try_from(part.len()).ok()?)?;
+    let point = exponent.checked_add(shift)?.checked_sub(i32::try_from(fraction.len()).ok()?)?;
     let point = i32::try_from(digits.len()).ok()?.checked_add(point)?;
     if digits.is_empty() || point < 0 {
         return Some(0);
     }
     let point = usize::try_from(point).ok().filter(|point| *point <= 20)?;
     let kept = digits.get(..point).map_or_else(|| format!("{digits:0<point$}"), str::to_owned);
-    let is_up = digits.as_bytes().get(point).is_some_and(|digit| *digit >= b'5');
+    let rounds_up = digits.as_bytes().get(point).is_some_and(|digit| *digit >= b'5');
     let kept = if kept.is_empty() { 0 } else { kept.parse::<u64>().ok()? };
-    kept.checked_add(u64::from(is_up))
+    kept.checked_add(u64::from(rounds_up))
 }
 
 #[cfg(test)]

@@ -51,12 +51,12 @@ impl Variant {
     /// Returns the model's name and the variant.
     pub(super) fn parse(key: &str) -> Option<(String, Self)> {
         let mut parts: Vec<_> = key.split('/').collect();
-        let place = parts.iter().position(|part| part.contains("-x-"))?;
-        let ImageOption::Is(size) = ImageOptions::parse(Some(&parts.remove(place).replace("-x-", "x")), None).size
+        let index = parts.iter().position(|part| part.contains("-x-"))?;
+        let ImageOption::Is(size) = ImageOptions::parse(Some(&parts.remove(index).replace("-x-", "x")), None).size
         else {
             return None;
         };
-        let quality = place.checked_sub(1).filter(|before| ImageOptions::QUALITIES.contains(&parts[*before]));
+        let quality = index.checked_sub(1).filter(|before| ImageOptions::QUALITIES.contains(&parts[*before]));
         let quality = quality.map(|before| parts.remove(before)).unwrap_or_default().to_owned();
         Some((parts.join("/"), Self { key: key.to_owned(), quality, size }))
     }
@@ -82,8 +82,9 @@ pub(super) fn price_by_size(variants: &[Variant], models: &Fields<'_>) -> Result
             |atto_usd: u64| (u128::from(atto_usd) * pixels + 50_000_000_000_000) / 100_000_000_000_000 * 100_000;
         let of_pixels =
             number(&fields, "input_cost_per_pixel", 2 * NANO)?.and_then(|price| of_pixels(price).try_into().ok());
-        let each = number(&fields, "output_cost_per_image", NANO)?.max(number(&fields, "input_cost_per_image", NANO)?);
-        if let Some(nano_usd) = each.or(of_pixels).filter(|price| *price > 0) {
+        let per_image =
+            number(&fields, "output_cost_per_image", NANO)?.max(number(&fields, "input_cost_per_image", NANO)?);
+        if let Some(nano_usd) = per_image.or(of_pixels).filter(|price| *price > 0) {
             images.push(ImagePrice { size: format!("{width}x{height}"), quality: quality.clone(), nano_usd });
         }
     }

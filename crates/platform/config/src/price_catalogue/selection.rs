@@ -56,13 +56,13 @@ impl Selection {
     /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub fn for_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, CatalogueError> {
         let mut selection = Self::default();
-        let own: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();
+        let served_names: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();
         for served in served {
             let is_fixed = |upstream: &Upstream| upstream.model.as_ref().is_some_and(|model| !model.contains('*'));
             let is_one = !served.model.contains('*') || served.upstreams.iter().any(is_fixed);
             let found = match is_one {
                 true => selection.add_most_expensive(catalogue, served),
-                false => selection.add_matching(catalogue, served, &own),
+                false => selection.add_matching(catalogue, served, &served_names),
             };
             if !found.map_err(CatalogueError::InvalidEntry)? {
                 selection.not_found.insert(served.model.clone());
@@ -76,7 +76,7 @@ impl Selection {
         &mut self,
         catalogue: &Catalogue<'_>,
         served: &ServedModel,
-        own: &BTreeSet<&str>,
+        served_names: &BTreeSet<&str>,
     ) -> Result<bool, String> {
         let (head, tail) = served.model.split_once('*').unwrap_or((&served.model, ""));
         let prefixes: Vec<String> = served.upstreams.iter().flat_map(Upstream::prefixes).collect();
@@ -88,10 +88,10 @@ impl Selection {
         let mut names: BTreeMap<String, &str> = BTreeMap::new();
         for key in catalogue.names() {
             let without = prefixes.iter().find_map(|prefix| key.strip_prefix(prefix.as_str())?.strip_prefix('/'));
-            for (before, behind) in &patterns {
+            for (before, after) in &patterns {
                 // A model from another provider is prefixed with that provider's name.
                 let name = without.or((!key.contains('/') || before.contains('/')).then_some(key));
-                if let Some(within) = name.and_then(|name| name.strip_prefix(before)?.strip_suffix(behind)) {
+                if let Some(within) = name.and_then(|name| name.strip_prefix(before)?.strip_suffix(after)) {
                     let key_now = names.entry(format!("{head}{within}{tail}")).or_insert(key);
                     if without.is_some() {
                         *key_now = key;
@@ -100,7 +100,7 @@ impl Selection {
             }
         }
         let mut found = false;
-        for (name, key) in names.into_iter().filter(|(name, _)| !own.contains(name.as_str())) {
+        for (name, key) in names.into_iter().filter(|(name, _)| !served_names.contains(name.as_str())) {
             if let Some(entry) = catalogue.entry(key)? {
                 self.add(&name, entry);
                 found = true;

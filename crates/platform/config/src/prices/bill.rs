@@ -87,7 +87,7 @@ impl Price {
             return Charge::default();
         }
         let Some(class) = ServiceClass::from_billed_as(usage.billed_as) else {
-            // An unknown tier could be any that has a price.
+            // An unknown tier could be any of the tiers that have a price.
             let priced = self.priced_classes(usage.prompt).map(|class| self.bill_as(class, usage, terms).nano_usd);
             return Charge { nano_usd: priced.max().unwrap_or(0), is_unpriced: true };
         };
@@ -101,12 +101,12 @@ impl Price {
     fn bill_as(&self, class: ServiceClass, usage: &Usage, terms: BillingTerms) -> Charge {
         let (rate, has_tier) = self.rate(class, usage.prompt);
         let or_conservative = |percent: u64| if terms.is_conservative { percent } else { 100 };
-        let of_tier = match class {
+        let tier_percent = match class {
             ServiceClass::Priority if !has_tier => or_conservative(conservative::PRIORITY_PERCENT),
             ServiceClass::Ultrafast if !has_tier => or_conservative(conservative::ULTRAFAST_PERCENT),
             _ => 100,
         };
-        let of_region = match usage.in_region {
+        let region_percent = match usage.in_region {
             true => self.region_percent.unwrap_or(or_conservative(conservative::REGION_PERCENT)),
             false => 100,
         };
@@ -115,7 +115,7 @@ impl Price {
             // A price per image or per minute does not cover a chat.
             None => !self.has_token_price() && (!self.is_known() || self.replaces_text_prices()),
         };
-        let surcharge = u128::from(of_tier) * u128::from(of_region);
+        let surcharge = u128::from(tier_percent) * u128::from(region_percent);
         let tariff = Tariff { price: self, terms, rate, surcharge, is_uncovered };
         let lacks_terms = is_uncovered || !has_tier || usage.in_region && self.region_percent.is_none();
         let mut parts = 0_u128;
@@ -148,15 +148,15 @@ impl Price {
         }
         let in_region = usage.in_region || self.region_percent.is_some_and(|percent| percent > 100);
         let priced = self.priced_classes(usage.prompt).filter(|class| *class != ServiceClass::Ultrafast);
-        let mut most = 0;
+        let mut max_cost = 0;
         for class in priced.chain(ServiceClass::from_billed_as(usage.billed_as)) {
             for shares in [[0, 0, 0], [1, 0, 0], [0, 1, 0], [0, 1, 1]] {
                 let [cached, cache_written, cache_written_long] = shares.map(|share| share * usage.prompt);
                 let usage = Usage { cached, cache_written, cache_written_long, in_region, ..usage.clone() };
-                most = most.max(self.bill_as(class, &usage, terms).nano_usd);
+                max_cost = max_cost.max(self.bill_as(class, &usage, terms).nano_usd);
             }
         }
-        most
+        max_cost
     }
 }
 
@@ -169,7 +169,7 @@ impl Tariff<'_> {
             (quantity.saturating_mul(hundredths).saturating_mul(self.surcharge) / 100, is_priced)
         };
         let each = |nano_usd: u64, per: u128| quantity * u128::from(nano_usd) * PARTS_PER_NANO_USD / per;
-        // A model is priced by its unit or by its tokens, so a unit without a price is not a gap.
+        // A model is priced by its unit or by its tokens, so a unit without a price does not count as unpriced.
         let units = |nano_usd: Option<u64>, per| (each(nano_usd.unwrap_or(0), per), true);
         let calls = |fee: Option<u64>, fallback| {
             (each(fee.unwrap_or(if self.terms.is_conservative { fallback } else { 0 }), 1), fee.is_some())

@@ -34,12 +34,12 @@ impl ImagePrice {
             quality: if image.quality == ImageOption::Omitted { ImageOption::Is(0) } else { image.quality },
         };
         let possible = prices.iter().map(|price| (price.options(), price.nano_usd));
-        let possible =
-            possible.filter(|(of, _)| may_match(of.size, image.size) && may_match(of.quality, image.quality));
+        let possible = possible
+            .filter(|(options, _)| may_match(options.size, image.size) && may_match(options.quality, image.quality));
         let mut best = None;
         let mut highest_unsure = None;
-        for (of, nano_usd) in possible {
-            let named = [of.size != ImageOption::Omitted, of.quality != ImageOption::Omitted];
+        for (options, nano_usd) in possible {
+            let named = [options.size != ImageOption::Omitted, options.quality != ImageOption::Omitted];
             if named[0] && image.size == ImageOption::Unknown || named[1] && image.quality == ImageOption::Unknown {
                 highest_unsure = highest_unsure.max(Some(nano_usd));
             } else {
@@ -59,13 +59,13 @@ impl ImagePrice {
             return Some("must have at most 100 entries");
         }
         let all: Vec<_> = prices.iter().map(Self::options).collect();
-        all.iter().enumerate().find_map(|(place, options)| match options {
+        all.iter().enumerate().find_map(|(index, options)| match options {
             ImageOptions { size: ImageOption::Unknown, .. } => Some("has an invalid `size`; use the format 1024x1024"),
             ImageOptions { quality: ImageOption::Unknown, .. } => {
                 Some("has an invalid `quality`; use standard, hd, low, medium, high, xhigh or max")
             }
             _ if *options == ImageOptions::default() => Some("must set `size`, `quality` or both in each entry"),
-            _ => all[..place].contains(options).then_some("has two entries with the same size and quality"),
+            _ => all[..index].contains(options).then_some("has two entries with the same size and quality"),
         })
     }
 }

@@ -248,10 +248,10 @@ pub struct Progress {
 
 impl Progress {
     /// Stops the batch from starting more lines. Returns `false` if the batch was already ending or finalizing.
-    pub fn close(&mut self, why: EndReason, now: u64) -> bool {
+    pub fn close(&mut self, reason: EndReason, now: u64) -> bool {
         let is_open = self.ending.is_none() && self.finalizing_at.is_none();
         if is_open {
-            (self.ending, self.paused, self.forecast) = (Some((why, now)), None, None);
+            (self.ending, self.paused, self.forecast) = (Some((reason, now)), None, None);
         }
         is_open
     }
@@ -270,14 +270,15 @@ impl Batch {
 
     /// Parses a client-visible batch ID.
     pub fn parse_id(name: &str) -> Option<Id> {
-        let digits = [Dialect::Openai, Dialect::Anthropic].into_iter().find_map(|of| name.strip_prefix(of.prefix()));
+        let digits =
+            [Dialect::Openai, Dialect::Anthropic].into_iter().find_map(|dialect| name.strip_prefix(dialect.prefix()));
         crate::identity::parse_id(digits?)
     }
 
     /// Returns the status of the batch, using OpenAI's status names.
     pub fn status(&self) -> &'static str {
         let progress = &self.progress;
-        match (progress.ending.map(|(why, _)| why), progress.ended_at.is_some()) {
+        match (progress.ending.map(|(reason, _)| reason), progress.ended_at.is_some()) {
             (None, true) => "completed",
             (Some(EndReason::Cancelled), true) => "cancelled",
             (Some(EndReason::Expired), true) => "expired",
@@ -299,10 +300,11 @@ impl Batch {
         let totals = &self.progress.totals;
         let terms = &self.terms;
         let costs = if self.progress.service_in_use().is_some() { totals.at_service } else { totals.here };
-        let scaled = |cost: u64, rest: u64, of: u64| (u128::from(cost) * u128::from(rest)).checked_div(of.into());
-        let prompts = scaled(costs.prompts, terms.bytes.saturating_sub(totals.bytes), totals.answered_bytes)?;
-        let answers = scaled(costs.answers, terms.lines.saturating_sub(totals.done()), totals.answered)?;
-        Some(u64::try_from(prompts + answers).unwrap_or(u64::MAX))
+        let scaled =
+            |cost: u64, rest: u64, sample: u64| (u128::from(cost) * u128::from(rest)).checked_div(sample.into());
+        let input_cost = scaled(costs.prompts, terms.bytes.saturating_sub(totals.bytes), totals.answered_bytes)?;
+        let output_cost = scaled(costs.answers, terms.lines.saturating_sub(totals.done()), totals.answered)?;
+        Some(u64::try_from(input_cost + output_cost).unwrap_or(u64::MAX))
     }
 
     /// Returns the estimated total cost, once the sample lines have a result.

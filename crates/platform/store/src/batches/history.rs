@@ -39,16 +39,16 @@ impl BatchStore {
         hours: Range<u64>,
     ) -> DbFuture<'a, BTreeMap<u64, HourlyUsage>> {
         let query = move |text| -> Query {
-            let names = (0..MODEL_NAMES_MAX).map(|place| names.get(place).map_or("", String::as_str));
+            let names = (0..MODEL_NAMES_MAX).map(|index| names.get(index).map_or("", String::as_str));
             sql_with_list(text, names).bind(hours.start * 4).bind(hours.end * 4)
         };
         Box::pin(async move {
             let mut all: BTreeMap<_, _> = self.fetch_all(query(TOTAL_USAGE_SQL), read).await?.into_iter().collect();
-            for (hour, of_batches) in self.fetch_all(query(BATCH_USAGE_SQL), read).await? {
+            for (hour, batch_usage) in self.fetch_all(query(BATCH_USAGE_SQL), read).await? {
                 let used = all.entry(hour).or_default();
-                used.calls = used.calls.saturating_sub(of_batches.calls);
-                used.input_tokens = used.input_tokens.saturating_sub(of_batches.input_tokens);
-                used.output_tokens = used.output_tokens.saturating_sub(of_batches.output_tokens);
+                used.calls = used.calls.saturating_sub(batch_usage.calls);
+                used.input_tokens = used.input_tokens.saturating_sub(batch_usage.input_tokens);
+                used.output_tokens = used.output_tokens.saturating_sub(batch_usage.output_tokens);
             }
             Ok(all)
         })

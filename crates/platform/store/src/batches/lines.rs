@@ -1,5 +1,7 @@
 //! SQL storage for the lines of a batch. Workers claim lines and report results. Only the first result for a line is
 //! stored, whichever worker reports it.
+//!
+//! The `state` column of a line is 0 (pending), 1 (claimed), 2 (successful), 3 (failed) or 4 (lost twice).
 
 use super::{Batch, BatchStore, DbFuture, EndReason, Id, Totals, Worker, commit, lock};
 use crate::db::DbTransaction;
@@ -8,7 +10,7 @@ use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The number of lines that one statement inserts. `WRITTEN` is the number of results that one statement writes.
+/// The number of lines that one statement inserts. `RESULTS_PER_UPDATE` is the same for results.
 const LINES_PER_INSERT: usize = 500;
 const RESULTS_PER_UPDATE: usize = 16;
 
@@ -60,7 +62,7 @@ pub struct LineResult {
     pub text: Vec<u8>,
 }
 
-/// The report that a worker submits on each turn.
+/// The report that a worker submits each time it synchronizes with the database, which is called a turn.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The ID of the worker.
@@ -126,15 +128,15 @@ impl BatchStore {
     /// Applies a worker's report and assigns more lines to the worker. Returns `None` if the batch does not exist.
     pub fn apply_report<'a>(&'a self, id: Id, report: &'a Report) -> DbFuture<'a, Option<WorkAssignment>> {
         self.with_database(move |database| async move {
-            let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(None) };
+            let Some((mut tx, mut batch)) = lock(database, id).await? else { return Ok(None) };
             if batch.progress.ended_at.is_some() {
                 return Ok(Some(WorkAssignment { batch, taken: Vec::new() }));
             }
-            record_heartbeat(&mut change, &mut batch, report).await?;
-            let mut taken = Vec::new();
+            record_heartbeat(&mut tx, &mut batch, report).await?;
+            let mut claimed = Vec::new();
             if batch.progress.finalizing_at.is_none() {
-                store_results(&mut change, &mut batch, &report.results).await?;
-                release_lines(&mut change, id, report).await?;
+                store_results(&mut tx, &mut batch, &report.results).await?;
+                release_lines(&mut tx, id, report).await?;
                 let progress = &mut batch.progress;
                 if let Some(paused) = report.paused.as_ref().filter(|_| progress.ending.is_none()) {
                     progress.paused.clone_from(paused);
@@ -143,25 +145,25 @@ impl BatchStore {
                     progress.close(EndReason::Expired, report.now);
                 }
                 if report.wanted > 0 && progress.workers.contains_key(&report.worker) {
-                    taken = claim_lines(&mut change, &batch, report).await?;
+                    claimed = claim_lines(&mut tx, &batch, report).await?;
                 }
-                if is_finished(&mut change, &batch, report.now).await? {
+                if is_finished(&mut tx, &batch, report.now).await? {
                     batch.progress.finalizing_at = Some(report.now);
                 }
             }
-            commit(change, &batch).await?;
-            Ok(Some(WorkAssignment { batch, taken }))
+            commit(tx, &batch).await?;
+            Ok(Some(WorkAssignment { batch, taken: claimed }))
         })
     }
 
     /// Declares a worker dead, unless its heartbeat counter has advanced past `beat`.
     pub fn mark_worker_dead(&self, id: Id, worker: u64, beat: u64) -> DbFuture<'_, ()> {
         self.with_database(move |database| async move {
-            let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(()) };
+            let Some((mut tx, mut batch)) = lock(database, id).await? else { return Ok(()) };
             if batch.progress.workers.get(&worker).is_some_and(|known| known.beat == beat) {
-                requeue_lost_lines(&mut change, &mut batch, worker).await?;
+                requeue_lost_lines(&mut tx, &mut batch, worker).await?;
             }
-            commit(change, &batch).await
+            commit(tx, &batch).await
         })
     }
 
@@ -171,16 +173,16 @@ impl BatchStore {
                               WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
                               RETURNING line";
         self.with_database(move |database| async move {
-            let mut change = database.begin().await?;
+            let mut tx = database.begin().await?;
             let mut noted = Vec::new();
             for lines in lines.chunks(SENT_PER_UPDATE) {
                 let update = sql(UPDATE).bind(u64::from(is_sent)).bind(id).bind(worker);
                 let lines = lines.iter().copied().cycle().take(SENT_PER_UPDATE).map(Value::from);
-                for row in change.fetch_all(update.bind_all(lines.collect::<Vec<_>>())).await? {
+                for row in tx.fetch_all(update.bind_all(lines.collect::<Vec<_>>())).await? {
                     noted.push(row.unsigned("line")?);
                 }
             }
-            change.commit().await.map(|()| noted)
+            tx.commit().await.map(|()| noted)
         })
     }
 
@@ -222,7 +224,7 @@ impl BatchStore {
     }
 }
 
-pub(super) async fn insert(change: &mut DbTransaction, id: Id, lines: &[NewLine]) -> Result<(), sqlx::Error> {
+pub(super) async fn insert(tx: &mut DbTransaction, id: Id, lines: &[NewLine]) -> Result<(), sqlx::Error> {
     const INSERT_PREFIX: &str = "INSERT INTO batch_lines (batch_id, line, custom_id, start, bytes) VALUES";
     static BULK_INSERT_SQL: LazyLock<[String; 2]> = LazyLock::new(|| {
         let row = |at: usize| format!("(${}, ${}, ${}, ${}, ${})", at + 1, at + 2, at + 3, at + 4, at + 5);
@@ -240,56 +242,52 @@ pub(super) async fn insert(change: &mut DbTransaction, id: Id, lines: &[NewLine]
         }
         values
     };
-    let whole = lines.chunks_exact(LINES_PER_INSERT);
-    let rest = whole.remainder();
-    for lines in whole {
-        change.run(positional_sql(&BULK_INSERT_SQL[0], &BULK_INSERT_SQL[1]).bind_all(values(lines))).await?;
+    let full_chunks = lines.chunks_exact(LINES_PER_INSERT);
+    let rest = full_chunks.remainder();
+    for lines in full_chunks {
+        tx.run(positional_sql(&BULK_INSERT_SQL[0], &BULK_INSERT_SQL[1]).bind_all(values(lines))).await?;
     }
     for line in rest.chunks(1) {
-        change.run(dynamic_sql(format!("{INSERT_PREFIX} ($1, $2, $3, $4, $5)")).bind_all(values(line))).await?;
+        tx.run(dynamic_sql(format!("{INSERT_PREFIX} ($1, $2, $3, $4, $5)")).bind_all(values(line))).await?;
     }
     Ok(())
 }
 
 /// Records a worker's join, heartbeat or departure. When a node's new process joins, the workers of its earlier
 /// processes are declared dead immediately.
-async fn record_heartbeat(change: &mut DbTransaction, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
-    if let Some(own) = report.joins {
-        let is_earlier = |known: &Worker| known.node == own.node && known.process != own.process;
+async fn record_heartbeat(tx: &mut DbTransaction, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
+    if let Some(this_worker) = report.joins {
+        let is_earlier = |known: &Worker| known.node == this_worker.node && known.process != this_worker.process;
         let workers = batch.progress.workers.iter();
         let earlier: Vec<u64> = workers.filter(|(_, known)| is_earlier(known)).map(|(&worker, _)| worker).collect();
         for worker in earlier {
-            requeue_lost_lines(change, batch, worker).await?;
+            requeue_lost_lines(tx, batch, worker).await?;
         }
-        batch.progress.workers.insert(report.worker, own);
+        batch.progress.workers.insert(report.worker, this_worker);
     }
     if report.leaves {
         batch.progress.workers.remove(&report.worker);
     }
-    if let Some(own) = batch.progress.workers.get_mut(&report.worker) {
-        own.beat += 1;
+    if let Some(this_worker) = batch.progress.workers.get_mut(&report.worker) {
+        this_worker.beat += 1;
     }
     Ok(())
 }
 
 /// Requeues the lines of a dead worker, except for lines whose second attempt was lost with the worker.
-async fn requeue_lost_lines(change: &mut DbTransaction, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
+async fn requeue_lost_lines(tx: &mut DbTransaction, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
-    let twice = sql("UPDATE batch_lines SET state = 4 \
+    let mark_lost = sql("UPDATE batch_lines SET state = 4 \
                      WHERE batch_id = $1 AND state = 1 AND worker = $2 AND is_sent = 1 AND was_lost = 1 RETURNING bytes");
-    for row in change.fetch_all(twice.bind(batch.id).bind(worker)).await? {
+    for row in tx.fetch_all(mark_lost.bind(batch.id).bind(worker)).await? {
         batch.progress.totals.add(&Totals { failed: 1, bytes: row.unsigned("bytes")?, ..Totals::default() });
     }
     let others = sql("UPDATE batch_lines SET state = 0, was_lost = was_lost + is_sent, is_sent = 0 \
                       WHERE batch_id = $1 AND state = 1 AND worker = $2");
-    change.run(others.bind(batch.id).bind(worker)).await.map(drop)
+    tx.run(others.bind(batch.id).bind(worker)).await.map(drop)
 }
 
-async fn store_results(
-    change: &mut DbTransaction,
-    batch: &mut Batch,
-    results: &[LineResult],
-) -> Result<(), sqlx::Error> {
+async fn store_results(tx: &mut DbTransaction, batch: &mut Batch, results: &[LineResult]) -> Result<(), sqlx::Error> {
     static UPDATE_SQL: LazyLock<String> = LazyLock::new(|| {
         let of_each =
             |part: &dyn Fn(usize) -> String| (0..RESULTS_PER_UPDATE).map(|at| part(3 * at + 2)).collect::<Vec<_>>();
@@ -312,7 +310,7 @@ async fn store_results(
             None => [Value::from(-1_i64), Value::Whole(None), Value::Bytes(None)],
         });
         let update = sql(&UPDATE_SQL).bind(batch.id).bind_all(values.collect::<Vec<_>>());
-        for row in change.fetch_all(update).await? {
+        for row in tx.fetch_all(update).await? {
             let number = row.unsigned("line")?;
             if let Some(result) = results.iter().find(|result| result.number == number) {
                 batch.progress.totals.add(&result.totals);
@@ -322,36 +320,36 @@ async fn store_results(
     Ok(())
 }
 
-async fn release_lines(change: &mut DbTransaction, id: Id, report: &Report) -> Result<(), sqlx::Error> {
+async fn release_lines(tx: &mut DbTransaction, id: Id, report: &Report) -> Result<(), sqlx::Error> {
     const RELEASE_SQL: &str = "UPDATE batch_lines SET state = 0, is_sent = 0 \
                         WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
     const RELEASE_REMOTE_SQL: &str = "UPDATE batch_lines SET state = 0, remote = '' \
                               WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
     let mut unknown = Vec::new();
-    if let Some(holds) = &report.holds {
+    if let Some(held_lines) = &report.holds {
         let all = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 AND worker = $2");
-        for row in change.fetch_all(all.bind(id).bind(report.worker)).await? {
-            unknown.extend(Some(row.unsigned("line")?).filter(|line| !holds.contains(line)));
+        for row in tx.fetch_all(all.bind(id).bind(report.worker)).await? {
+            unknown.extend(Some(row.unsigned("line")?).filter(|line| !held_lines.contains(line)));
         }
     }
     for (text, lines) in
         [(RELEASE_SQL, &unknown), (RELEASE_SQL, &report.given_back), (RELEASE_REMOTE_SQL, &report.unanswered)]
     {
         for lines in lines.chunks(LINES_PER_QUERY) {
-            change.run(query_for_lines(text, lines).bind(id).bind(report.worker)).await?;
+            tx.run(query_for_lines(text, lines).bind(id).bind(report.worker)).await?;
         }
     }
     if report.leaves {
         let all =
             sql("UPDATE batch_lines SET state = 0, is_sent = 0 WHERE batch_id = $1 AND state = 1 AND worker = $2");
-        change.run(all.bind(id).bind(report.worker)).await?;
+        tx.run(all.bind(id).bind(report.worker)).await?;
     }
     Ok(())
 }
 
 /// Assigns the first pending lines to a worker. If the batch is ending, only lines at a provider are assigned, because
 /// their usage must still be recorded.
-async fn claim_lines(change: &mut DbTransaction, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
+async fn claim_lines(tx: &mut DbTransaction, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
     let (which, before) = match batch.progress.ending {
         None => ("", report.before),
         Some(_) if may_have_remote(batch, report.now) => ("AND remote <> ''", u64::MAX),
@@ -361,20 +359,20 @@ async fn claim_lines(change: &mut DbTransaction, batch: &Batch, report: &Report)
         "SELECT line, start, bytes, remote FROM batch_lines \
          WHERE batch_id = $1 AND state = 0 AND line < $2 {which} ORDER BY line LIMIT $3"
     );
-    let mut taken = Vec::new();
-    for row in change.fetch_all(dynamic_sql(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
+    let mut claimed = Vec::new();
+    for row in tx.fetch_all(dynamic_sql(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
         let number = row.unsigned("line")?;
         let start = row.unsigned("start")?;
         let bytes = row.unsigned("bytes")?;
-        taken.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
+        claimed.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
     }
-    if let Some((first, last)) = taken.first().zip(taken.last()) {
+    if let Some((first, last)) = claimed.first().zip(claimed.last()) {
         let update = format!(
             "UPDATE batch_lines SET state = 1, worker = $2 WHERE batch_id = $1 AND state = 0 AND line >= $3 AND line <= $4 {which}"
         );
-        change.run(dynamic_sql(update).bind(batch.id).bind(report.worker).bind(first.number).bind(last.number)).await?;
+        tx.run(dynamic_sql(update).bind(batch.id).bind(report.worker).bind(first.number).bind(last.number)).await?;
     }
-    Ok(taken)
+    Ok(claimed)
 }
 
 fn may_have_remote(batch: &Batch, now: u64) -> bool {
@@ -382,7 +380,7 @@ fn may_have_remote(batch: &Batch, now: u64) -> bool {
 }
 
 /// Returns whether the batch expects no more results.
-async fn is_finished(change: &mut DbTransaction, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
+async fn is_finished(tx: &mut DbTransaction, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
     if batch.progress.totals.done() >= batch.terms.lines {
         return Ok(true);
     }
@@ -392,10 +390,10 @@ async fn is_finished(change: &mut DbTransaction, batch: &Batch, now: u64) -> Res
     if now >= batch.terms.expires_at + REMOTE_GRACE_US {
         return Ok(true);
     }
-    let taken = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 LIMIT 1");
+    let claimed = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 LIMIT 1");
     let remote = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 0 AND remote <> '' LIMIT 1");
-    Ok(change.fetch_optional(taken.bind(batch.id)).await?.is_none()
-        && !(may_have_remote(batch, now) && change.fetch_optional(remote.bind(batch.id)).await?.is_some()))
+    Ok(tx.fetch_optional(claimed.bind(batch.id)).await?.is_none()
+        && !(may_have_remote(batch, now) && tx.fetch_optional(remote.bind(batch.id)).await?.is_some()))
 }
 
 /// Builds a statement whose first [`LINES_PER_QUERY`] parameters are these lines.
@@ -411,15 +409,15 @@ fn encryption_context(id: Id, line: u64) -> String {
 fn read_result(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
     let number = row.unsigned("line")?;
     let text = || {
-        let opened =
+        let decrypted =
             encryption::decrypt(&encryption_context(id, number), row.optional_blob("result")?.unwrap_or_default());
-        opened.map_err(|_| decode_error("result", "is encrypted with a key that this node does not have"))
+        decrypted.map_err(|_| decode_error("result", "is encrypted with a key that this node does not have"))
     };
-    let written = match row.unsigned("state")? {
+    let outcome = match row.unsigned("state")? {
         2 => StoredOutcome::Answer(text()?),
         3 => StoredOutcome::Error(text()?),
         4 => StoredOutcome::Lost,
         _ => StoredOutcome::Nothing,
     };
-    Ok(StoredResult { number, custom_id: row.text("custom_id")?, written })
+    Ok(StoredResult { number, custom_id: row.text("custom_id")?, written: outcome })
 }

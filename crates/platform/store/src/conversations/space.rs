@@ -37,23 +37,23 @@ struct StoredSizes {
 
 impl Space {
     /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
-    pub(super) fn bytes_to_free(&self, owner: Owner, size: u64, most: u64) -> Option<u64> {
-        let known = self.known.lock();
-        bytes_to_free(known.held.get(&owner).copied().unwrap_or(0), known.total, size, most)
+    pub(super) fn bytes_to_free(&self, owner: Owner, size: u64, max_bytes: u64) -> Option<u64> {
+        let sizes = self.known.lock();
+        bytes_to_free(sizes.held.get(&owner).copied().unwrap_or(0), sizes.total, size, max_bytes)
     }
 
     /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
-    pub(super) fn excess(&self, size: u64, most: u64) -> u64 {
-        (self.known.lock().total + size).saturating_sub(most - reserve(most))
+    pub(super) fn excess(&self, size: u64, max_bytes: u64) -> u64 {
+        (self.known.lock().total + size).saturating_sub(max_bytes - reserve(max_bytes))
     }
 
-    /// Records a size change for a response created at `made_wall_us`. Returns whether this is the first unwritten
+    /// Records a size change for a response created at `created_wall_us`. Returns whether this is the first unwritten
     /// change.
-    pub(super) fn record_change(&self, owner: Owner, made_wall_us: u64, bytes: i64) -> bool {
-        let mut known = self.known.lock();
-        let is_first = known.unwritten.is_empty();
-        *known.unwritten.entry((owner, made_wall_us / HOUR_US)).or_default() += bytes;
-        known.change(owner, bytes);
+    pub(super) fn record_change(&self, owner: Owner, created_wall_us: u64, bytes: i64) -> bool {
+        let mut sizes = self.known.lock();
+        let is_first = sizes.unwritten.is_empty();
+        *sizes.unwritten.entry((owner, created_wall_us / HOUR_US)).or_default() += bytes;
+        sizes.change(owner, bytes);
         is_first
     }
 
@@ -75,9 +75,9 @@ impl Space {
     async fn write_and_read(&self, database: &Database) -> Result<(), sqlx::Error> {
         let unwritten = std::mem::take(&mut self.known.lock().unwritten);
         if let Err(error) = write_sizes(database, &unwritten).await {
-            let mut known = self.known.lock();
-            for (place, bytes) in unwritten {
-                *known.unwritten.entry(place).or_default() += bytes;
+            let mut sizes = self.known.lock();
+            for (key_and_hour, bytes) in unwritten {
+                *sizes.unwritten.entry(key_and_hour).or_default() += bytes;
             }
             return Err(error);
         }
@@ -85,12 +85,12 @@ impl Space {
         let sums = database.fetch_all(sums).await?;
         let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("bytes")?)));
         let held = sums.collect::<Result<HashMap<Owner, u64>, sqlx::Error>>()?;
-        let mut known = self.known.lock();
-        let unwritten = std::mem::take(&mut known.unwritten);
-        *known = StoredSizes { is_read: true, total: held.values().sum(), held, unwritten: Changes::new() };
+        let mut sizes = self.known.lock();
+        let unwritten = std::mem::take(&mut sizes.unwritten);
+        *sizes = StoredSizes { is_read: true, total: held.values().sum(), held, unwritten: Changes::new() };
         // Reapply the changes that were made during the database operations.
-        unwritten.iter().for_each(|((owner, _), bytes)| known.change(*owner, *bytes));
-        known.unwritten = unwritten;
+        unwritten.iter().for_each(|((owner, _), bytes)| sizes.change(*owner, *bytes));
+        sizes.unwritten = unwritten;
         Ok(())
     }
 }
@@ -111,11 +111,11 @@ async fn write_sizes(database: &Database, changes: &Changes) -> Result<(), sqlx:
     if changes.is_empty() {
         return Ok(());
     }
-    let mut change = database.begin().await?;
+    let mut tx = database.begin().await?;
     for (&(owner, hour), &bytes) in changes {
-        change.run(size_update(bytes).bind(owner).bind(hour).bind(bytes.unsigned_abs())).await?;
+        tx.run(size_update(bytes).bind(owner).bind(hour).bind(bytes.unsigned_abs())).await?;
     }
-    change.commit().await
+    tx.commit().await
 }
 
 fn size_update(bytes: i64) -> Query {

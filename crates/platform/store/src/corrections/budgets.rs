@@ -40,9 +40,9 @@ impl<'a> Budgets<'a> {
     ///
     /// # Errors
     /// See [`StoreError`].
-    pub async fn limits(&mut self, of: &BudgetWindow) -> Result<Option<TenantLimits>, StoreError> {
-        let Some((own, groups)) = self.load(of.owner).await? else { return Ok(None) };
-        Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == of.scope))
+    pub async fn limits(&mut self, budget: &BudgetWindow) -> Result<Option<TenantLimits>, StoreError> {
+        let Some((own, groups)) = self.load(budget.owner).await? else { return Ok(None) };
+        Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == budget.scope))
     }
 
     /// Returns the budget windows that a request counted against and that are still open at `now`. `names` are the
@@ -60,10 +60,11 @@ impl<'a> Budgets<'a> {
         for (kind, id) in KINDS.into_iter().zip(call.owners) {
             let Some(owner) = id.map(|id| Scope { kind, id }) else { continue };
             let Some((own, groups)) = self.load(owner).await? else { continue };
-            let [then, now] = [call.counted.windows, now]
+            let [counted_windows, now] = [call.counted.windows, now]
                 .map(|windows| own.clock.map_or(windows, |clock| windows.with_offset(clock.ahead)));
-            for kind in
-                QuotaKind::ALL.into_iter().filter(|kind| kind.is_budget() && then.get(*kind) + 1 >= now.get(*kind))
+            for kind in QuotaKind::ALL
+                .into_iter()
+                .filter(|kind| kind.is_budget() && counted_windows.get(*kind) + 1 >= now.get(*kind))
             {
                 let has_counted = |group: &&ModelQuotas| {
                     group.counted_since(kind).is_some_and(|since| since <= call.place.started_at)
@@ -71,16 +72,16 @@ impl<'a> Budgets<'a> {
                 };
                 let own = (call.counted.quotas & CountedQuotas::bit(owner.kind, kind) != 0).then_some(owner);
                 let scopes = groups.iter().filter(has_counted).map(|group| group.scope(owner)).chain(own);
-                all.extend(scopes.map(|scope| BudgetWindow { owner, scope, kind, window: then.get(kind) }));
+                all.extend(scopes.map(|scope| BudgetWindow { owner, scope, kind, window: counted_windows.get(kind) }));
             }
         }
         Ok(all)
     }
 
     async fn load(&mut self, owner: Scope) -> Result<&CachedLimits, StoreError> {
-        let place = match self.known.entry(owner) {
+        let vacant = match self.known.entry(owner) {
             Entry::Occupied(known) => return Ok(known.into_mut()),
-            Entry::Vacant(place) => place,
+            Entry::Vacant(vacant) => vacant,
         };
         let found = match owner.kind {
             ScopeKind::Key => {
@@ -92,7 +93,7 @@ impl<'a> Budgets<'a> {
                 .await
                 .map(|one| (one.limits, one.version, one.model_quotas)),
         };
-        Ok(place.insert(match found {
+        Ok(vacant.insert(match found {
             Ok((limits, version, groups)) => Some((limits.tenant(owner, version), groups)),
             Err(StoreError::NotFound(_)) => None,
             Err(error) => return Err(error),

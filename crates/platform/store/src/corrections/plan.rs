@@ -108,25 +108,25 @@ impl MonthChange {
 /// changes.
 pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost> {
     let [prompt, completion] = call.tokens;
-    let was = u64::try_from(call.cost_nano_usd).ok().filter(|was| *was <= COST_MAX)?;
+    let old_cost = u64::try_from(call.cost_nano_usd).ok().filter(|old_cost| *old_cost <= COST_MAX)?;
     let billed = call.billed.clone().unwrap_or_default();
     let (usage, terms) = billed.usage(prompt, completion)?;
     let by = |price: &Price| u128::from(price.bill(&usage, terms).nano_usd);
     let nano_usd = match (&call.billed, old.map_or(0, by)) {
         // Sub-requests to other models keep their cost.
         (Some(_), _) => by(new) + u128::from(billed.sub_call_nano_usd()),
-        (None, 0) if was == 0 => by(new),
+        (None, 0) if old_cost == 0 => by(new),
         // The old price cannot explain the amount that was charged.
         (None, 0) => return None,
         // Scale the cost, so that cache savings and estimated additions keep their proportion.
-        (None, plain) => (by(new) * u128::from(was)).div_ceil(plain),
+        (None, plain) => (by(new) * u128::from(old_cost)).div_ceil(plain),
     };
     let nano_usd = i64::try_from(nano_usd.min(COST_MAX.into())).ok()?;
     let lacks = |price: &Price| price.bill(&usage, terms).is_unpriced;
-    let is_mended = call.is_unpriced && !lacks(new) && old.is_none_or(lacks);
-    (nano_usd != call.cost_nano_usd || is_mended).then_some(Cost {
+    let is_newly_priced = call.is_unpriced && !lacks(new) && old.is_none_or(lacks);
+    (nano_usd != call.cost_nano_usd || is_newly_priced).then_some(Cost {
         nano_usd,
         is_estimated: call.billed.is_none(),
-        is_mended,
+        is_mended: is_newly_priced,
     })
 }

@@ -41,14 +41,14 @@ pub struct Correction {
 
 impl Correction {
     pub(super) fn new(new: &StoredPrice, id: u64) -> Self {
-        let place = UsageCursor { started_at: new.valid_from, request_id: String::new() };
+        let cursor = UsageCursor { started_at: new.valid_from, request_id: String::new() };
         Self {
             id,
             actor: String::new(),
             model: new.model.clone(),
             valid_from: new.valid_from,
             passes: 0,
-            place,
+            place: cursor,
             prices_before: BTreeMap::new(),
         }
     }
@@ -121,11 +121,11 @@ pub(super) async fn models(database: &Database) -> Result<Vec<String>, sqlx::Err
 /// has changed.
 pub(super) async fn page(
     database: &Database,
-    of: &Correction,
+    correction: &Correction,
     models: &[&str],
     until: u64,
 ) -> Result<Vec<Call>, sqlx::Error> {
-    let others: String = (0..models.len()).map(|place| format!(", ${}", place + 7)).collect();
+    let others: String = (0..models.len()).map(|index| format!(", ${}", index + 7)).collect();
     let query = dynamic_sql(format!(
         "SELECT request_id, started_at, key_id, user_id, team_id, pool, model, provider, tag, prompt_tokens, completion_tokens, billed, \
          incomplete, coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) AS cost, day, month, quarter, counted FROM usage_entries \
@@ -133,11 +133,11 @@ pub(super) async fn page(
          AND (pool IN ($5, $6) OR model IN ($5, $6{others})) AND provider NOT LIKE 'marketplace/%' ORDER BY started_at, request_id LIMIT {PAGE_SIZE}"
     ));
     let query = query
-        .bind(of.place.started_at)
-        .bind(of.place.request_id.as_str())
+        .bind(correction.place.started_at)
+        .bind(correction.place.request_id.as_str())
         .bind(until)
-        .bind(of.id)
-        .bind_all(of.names().map(Value::from));
+        .bind(correction.id)
+        .bind_all(correction.names().map(Value::from));
     let read = |row: &Row| {
         let windows =
             Windows { day: row.unsigned("day")?, month: row.unsigned("month")?, quarter: row.unsigned("quarter")? };
@@ -158,14 +158,22 @@ pub(super) async fn page(
     database.fetch_all(query.bind_all(models.iter().map(|model| Value::from(*model)))).await?.iter().map(read).collect()
 }
 
-pub(super) async fn end_pass(database: &Database, of: &Correction) -> Result<(), sqlx::Error> {
-    let due_at =
-        usize::try_from(of.passes).ok().and_then(|passes| RESCAN_DELAYS_US.get(passes)).map(|after| of.id + after);
+pub(super) async fn end_pass(database: &Database, correction: &Correction) -> Result<(), sqlx::Error> {
+    let due_at = usize::try_from(correction.passes)
+        .ok()
+        .and_then(|passes| RESCAN_DELAYS_US.get(passes))
+        .map(|after| correction.id + after);
     let update = sql(
         "UPDATE price_corrections SET passes = $2 + 1, due_at = $3, place_at = $4, place_id = '' WHERE id = $1 AND passes = $2",
     );
     database
-        .run(update.bind(of.id).bind(of.passes).bind(due_at).bind(of.valid_from.max(of.id - DAY_US)))
+        .run(
+            update
+                .bind(correction.id)
+                .bind(correction.passes)
+                .bind(due_at)
+                .bind(correction.valid_from.max(correction.id - DAY_US)),
+        )
         .await
         .map(drop)
 }
@@ -176,14 +184,14 @@ pub(super) async fn end_pass(database: &Database, of: &Correction) -> Result<(),
 /// requests.
 pub(super) async fn write(
     database: &Database,
-    of: &Correction,
+    correction: &Correction,
     next: &UsageCursor,
     closed: &ClosedMonth,
     repriced: &[RepricedCall<'_>],
     changes: &Changes,
 ) -> Result<bool, sqlx::Error> {
-    let mut change = database.begin().await?;
-    if lock_totals(&mut change).await? != *closed || !mark_corrected(&mut change, of, repriced).await? {
+    let mut tx = database.begin().await?;
+    if lock_totals(&mut tx).await? != *closed || !mark_corrected(&mut tx, correction, repriced).await? {
         return Ok(false);
     }
     // For each record ID: the cost to add, and the amounts to subtract from the request count and the incomplete count.
@@ -194,27 +202,29 @@ pub(super) async fn write(
             added.insert(call.place.request_id.clone(), [delta, 0, cost.is_mended.into()]);
             continue;
         };
-        let (id, insert) = adjustment_record(of, call, months);
+        let (id, insert) = adjustment_record(correction, call, months);
         // The database counts every new record as a request, so the count must be undone for a correction record.
-        let is_new = !added.contains_key(&id) && change.run(insert).await? > 0;
+        let is_new = !added.contains_key(&id) && tx.run(insert).await? > 0;
         added.entry(id).or_insert([0, is_new.into(), 0])[0] += delta;
     }
-    apply_deltas(&mut change, &added).await?;
+    apply_deltas(&mut tx, &added).await?;
     for ((month, booked_in), sum) in &changes.months {
         let note = sql(
             "INSERT INTO corrected_months AS m VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (correction, month, booked_in) \
                         DO UPDATE SET calls = m.calls + $4, estimated = m.estimated + $5, before_nano_usd = m.before_nano_usd + $6, \
                         after_nano_usd = m.after_nano_usd + $7",
         );
-        let note = note.bind(of.id).bind(month.as_str()).bind(booked_in.as_str()).bind(sum.calls).bind(sum.estimated);
-        change.run(note.bind(sum.before_nano_usd).bind(sum.after_nano_usd)).await?;
+        let note =
+            note.bind(correction.id).bind(month.as_str()).bind(booked_in.as_str()).bind(sum.calls).bind(sum.estimated);
+        tx.run(note.bind(sum.before_nano_usd).bind(sum.after_nano_usd)).await?;
     }
     for (window, delta) in &changes.budgets {
-        change.run(budget_change_query(window, *delta)).await?;
+        tx.run(budget_change_query(window, *delta)).await?;
     }
-    let go_on = sql("UPDATE price_corrections SET place_at = $3, place_id = $4 WHERE id = $1 AND passes = $2");
-    change.run(go_on.bind(of.id).bind(of.passes).bind(next.started_at).bind(next.request_id.as_str())).await?;
-    change.commit().await.map(|()| true)
+    let advance = sql("UPDATE price_corrections SET place_at = $3, place_id = $4 WHERE id = $1 AND passes = $2");
+    tx.run(advance.bind(correction.id).bind(correction.passes).bind(next.started_at).bind(next.request_id.as_str()))
+        .await?;
+    tx.commit().await.map(|()| true)
 }
 
 /// Builds `WITH d (..) AS (VALUES ..)` for `rows` rows, with parameters starting at `$2`.
@@ -227,14 +237,15 @@ fn values_cte(columns: &str, rows: usize) -> String {
 
 /// Marks requests as corrected. Returns whether each request still had the cost that was read earlier.
 async fn mark_corrected(
-    change: &mut DbTransaction,
-    of: &Correction,
+    tx: &mut DbTransaction,
+    correction: &Correction,
     repriced: &[RepricedCall<'_>],
 ) -> Result<bool, sqlx::Error> {
     if repriced.is_empty() {
         return Ok(true);
     }
-    // With `= d.was`, SQLite would index that column and check every row of the table against the index.
+    // If the join compared the cost with `= d.was`, SQLite would index that column and check every row of the table
+    // against the index.
     let update = dynamic_sql(format!(
         "{} UPDATE usage_entries SET corrected_by = $1, carried_nano_usd = nullif(coalesce(carried_nano_usd, 0) + d.carried, 0) FROM d \
          WHERE request_id = d.id AND coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) - d.was = 0 AND coalesce(corrected_by, 0) < $1",
@@ -244,14 +255,14 @@ async fn mark_corrected(
         let carried = if carried.is_some() { cost.nano_usd - call.cost_nano_usd } else { 0 };
         [call.place.request_id.as_str().into(), call.cost_nano_usd.into(), carried.into()]
     });
-    Ok(change.run(update.bind(of.id).bind_all(values)).await? == repriced.len() as u64)
+    Ok(tx.run(update.bind(correction.id).bind_all(values)).await? == repriced.len() as u64)
 }
 
 /// Returns the ID and insert statement of the record in the open month that carries the correction for all similar
 /// requests. The record starts with no cost.
-fn adjustment_record(of: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
-    let alike = serde_json::json!([of.id, call.owners, call.model, call.provider, call.tag, months]);
-    let id = format!("{CORRECTION_PREFIX}{}", hex::encode(&KeyHash::from_secret(&alike.to_string()).0[..16]));
+fn adjustment_record(correction: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
+    let group_key = serde_json::json!([correction.id, call.owners, call.model, call.provider, call.tag, months]);
+    let id = format!("{CORRECTION_PREFIX}{}", hex::encode(&KeyHash::from_secret(&group_key.to_string()).0[..16]));
     let insert = sql(
         "INSERT INTO usage_entries (request_id, key_id, user_id, team_id, model, provider, tag, started_at, status, pool, \
                       incarnation, priority, reserved_tokens, prompt_tokens, completion_tokens, charged_tokens, cost_nano_usd, http_status, \
@@ -264,15 +275,15 @@ fn adjustment_record(of: &Correction, call: &Call, months: &(String, String)) ->
 }
 
 /// Applies the deltas to the usage records and to every total that includes them.
-async fn apply_deltas(change: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
+async fn apply_deltas(tx: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
     const GROUP: &str = "(SELECT g.id FROM usage_groups AS g WHERE g.key_id = e.key_id AND g.model = e.model AND g.provider = e.provider \
                          AND g.tag = coalesce(e.tag, '') AND g.user_id = coalesce(e.user_id, $1) AND g.team_id = coalesce(e.team_id, $1))";
     const QUARTER: &str = "e.started_at / 900000000";
     if added.is_empty() {
         return Ok(());
     }
-    let given = values_cte("id, delta, uncalled, mended", added.len());
-    let of_sums = [
+    let deltas_cte = values_cte("id, delta, uncalled, mended", added.len());
+    let totals_updates = [
         ("usage_quarters", [QUARTER, GROUP, "e.day"], "s.quarter = x.a AND s.group_id = x.b AND s.day = x.c"),
         ("usage_days", ["e.started_at / 86400000000", GROUP, "length($1)"], "s.utc_day = x.a AND s.group_id = x.b"),
         (
@@ -281,36 +292,36 @@ async fn apply_deltas(change: &mut DbTransaction, added: &BTreeMap<String, [i64;
             "s.quarter = x.a AND s.session_id = x.b AND s.day = x.c",
         ),
     ];
-    let of_sums = of_sums.map(|(table, [a, b, c], same)| {
+    let totals_updates = totals_updates.map(|(table, [a, b, c], same)| {
         format!(
-            "{given} UPDATE {table} AS s SET cost_nano_usd = s.cost_nano_usd + x.delta, calls = s.calls - x.uncalled, \
+            "{deltas_cte} UPDATE {table} AS s SET cost_nano_usd = s.cost_nano_usd + x.delta, calls = s.calls - x.uncalled, \
              incomplete = s.incomplete - x.mended FROM (SELECT {a} AS a, {b} AS b, {c} AS c, sum(d.delta) AS delta, sum(d.uncalled) AS uncalled, \
              sum(d.mended) AS mended FROM d JOIN usage_entries AS e ON e.request_id = d.id GROUP BY 1, 2, 3) AS x WHERE {same}"
         )
     });
-    let of_rows = format!(
-        "{given} UPDATE usage_entries SET cost_nano_usd = coalesce(cost_nano_usd, 0) + d.delta, \
+    let records_update = format!(
+        "{deltas_cte} UPDATE usage_entries SET cost_nano_usd = coalesce(cost_nano_usd, 0) + d.delta, \
          incomplete = CASE WHEN d.mended = 0 THEN incomplete END FROM d WHERE request_id = d.id"
     );
-    for text in of_sums.into_iter().chain([of_rows]) {
+    for text in totals_updates.into_iter().chain([records_update]) {
         let values = added
             .iter()
             .flat_map(|(id, numbers)| [Value::from(id.as_str())].into_iter().chain(numbers.map(Value::from)));
         // The totals tables represent a missing ID as an empty ID.
-        change.run(dynamic_sql(text).bind([0u8; 0]).bind_all(values)).await?;
+        tx.run(dynamic_sql(text).bind([0u8; 0]).bind_all(values)).await?;
     }
     Ok(())
 }
 
-fn budget_change_query(of: &BudgetWindow, delta: i64) -> Query {
+fn budget_change_query(budget: &BudgetWindow, delta: i64) -> Query {
     let insert = sql("INSERT INTO budget_corrections AS b VALUES ($1, $2, $3, $4, $5, $6) \
                       ON CONFLICT (scope_id, quota, window_number) DO UPDATE SET delta = b.delta + $6");
     insert
-        .bind(format::kind(of.scope.kind))
-        .bind(of.scope.id)
-        .bind(of.owner.id)
-        .bind(quota_name(of.kind))
-        .bind(of.window)
+        .bind(format::kind(budget.scope.kind))
+        .bind(budget.scope.id)
+        .bind(budget.owner.id)
+        .bind(quota_name(budget.kind))
+        .bind(budget.window)
         .bind(delta)
 }
 
@@ -328,13 +339,13 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
     );
     let read = |row: &Row| {
         let name = row.text("scope_kind")?;
-        let of = KINDS
+        let scope_kind = KINDS
             .into_iter()
             .find(|kind| format::kind(*kind) == name)
             .ok_or_else(|| decode_error("scope_kind", "has an unknown value"))?;
         let window = BudgetWindow {
-            owner: Scope { kind: of, id: row.bytes("owner_id")? },
-            scope: Scope { kind: of, id: row.bytes("scope_id")? },
+            owner: Scope { kind: scope_kind, id: row.bytes("owner_id")? },
+            scope: Scope { kind: scope_kind, id: row.bytes("scope_id")? },
             kind: parse_quota("quota", &row.text("quota")?)
                 .map_err(|_| decode_error("quota", "has an unknown value"))?,
             window: row.unsigned("window_number")?,
@@ -349,9 +360,9 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn return_budget_changes(database: &Database, all: &[(BudgetWindow, i64)]) -> Result<(), sqlx::Error> {
-    let mut change = database.begin().await?;
+    let mut tx = database.begin().await?;
     for (window, delta) in all {
-        change.run(budget_change_query(window, *delta)).await?;
+        tx.run(budget_change_query(window, *delta)).await?;
     }
-    change.commit().await
+    tx.commit().await
 }

@@ -68,27 +68,28 @@ impl Database {
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn dump_rows(&self) -> Result<Vec<u8>, sqlx::Error> {
-        let mut change = self.with_lane(Lane::Reports).begin().await?;
+        let mut tx = self.with_lane(Lane::Reports).begin().await?;
         if self.is_server() {
-            change.run(sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")).await?;
+            tx.run(sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")).await?;
         }
         let mut text = Vec::new();
         for (table, order) in TABLES {
-            let columns = columns(&mut change, table).await?;
+            let columns = columns(&mut tx, table).await?;
             let names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
             let query = dynamic_sql(format!("SELECT {} FROM {table} ORDER BY {order}", tables::select_list(&columns)));
             write_line(&mut text, &TableHeader { table: table.to_owned(), columns: names });
             let mut unreadable = None;
-            let each = |row: Row| match columns.iter().map(|column| cell(&row, column)).collect::<Result<Vec<_>, _>>() {
-                Ok(cells) => write_line(&mut text, &cells),
-                Err(error) => unreadable = Some(error),
-            };
-            change.for_each_row(query, each).await?;
+            let write_row =
+                |row: Row| match columns.iter().map(|column| cell(&row, column)).collect::<Result<Vec<_>, _>>() {
+                    Ok(cells) => write_line(&mut text, &cells),
+                    Err(error) => unreadable = Some(error),
+                };
+            tx.for_each_row(query, write_row).await?;
             if let Some(error) = unreadable {
                 return Err(error);
             }
         }
-        change.commit().await?;
+        tx.commit().await?;
         Ok(text)
     }
 
@@ -97,9 +98,9 @@ impl Database {
     /// # Errors
     /// See [`RestoreError`].
     pub async fn restore_rows(&self, text: &[u8]) -> Result<BTreeMap<String, u64>, RestoreError> {
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         for (table, _) in TABLES {
-            if !change.fetch_all(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_empty() {
+            if !tx.fetch_all(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_empty() {
                 return Err(RestoreError::HasRows(table));
             }
         }
@@ -109,10 +110,10 @@ impl Database {
             let broken = || RestoreError::Broken(at + 1);
             if line.starts_with(b"{") {
                 if let Some(mut batch) = batch.take() {
-                    batch.write(&mut change).await?;
+                    batch.write(&mut tx).await?;
                 }
                 let head = serde_json::from_slice(line).map_err(|_| broken())?;
-                let next = Batch::for_table(&mut change, head).await?;
+                let next = Batch::for_table(&mut tx, head).await?;
                 counts.insert(next.table.to_owned(), 0);
                 batch = Some(next);
                 continue;
@@ -122,13 +123,13 @@ impl Database {
             batch.add(cells.map_err(|_| broken())?).ok_or_else(broken)?;
             *counts.entry(batch.table.to_owned()).or_default() += 1;
             if batch.values.len() + batch.columns.len() > VALUES_MAX {
-                batch.write(&mut change).await?;
+                batch.write(&mut tx).await?;
             }
         }
         if let Some(mut batch) = batch {
-            batch.write(&mut change).await?;
+            batch.write(&mut tx).await?;
         }
-        change.commit().await?;
+        tx.commit().await?;
         Ok(counts)
     }
 }
@@ -141,16 +142,16 @@ struct Batch {
 }
 
 impl Batch {
-    async fn for_table(change: &mut DbTransaction, head: TableHeader) -> Result<Self, RestoreError> {
-        let TableHeader { table, columns: named } = head;
+    async fn for_table(tx: &mut DbTransaction, head: TableHeader) -> Result<Self, RestoreError> {
+        let TableHeader { table, columns: column_names } = head;
         let newer = |column: &str| RestoreError::Newer { table: table.clone(), column: column.to_owned() };
         let known = TABLES.into_iter().find(|(known, _)| *known == table).ok_or_else(|| newer("*"))?;
         // Column names are interpolated into the statement, so they come from this database and never from the backup.
-        let mut present = columns(change, known.0).await?;
+        let mut present = columns(tx, known.0).await?;
         let mut found = Vec::new();
-        for name in &named {
-            let place = present.iter().position(|column| column.name == *name).ok_or_else(|| newer(name))?;
-            found.push(present.swap_remove(place));
+        for name in &column_names {
+            let index = present.iter().position(|column| column.name == *name).ok_or_else(|| newer(name))?;
+            found.push(present.swap_remove(index));
         }
         Ok(Self { table: known.0, columns: found, values: Vec::new() })
     }
@@ -176,18 +177,18 @@ impl Batch {
         Some(())
     }
 
-    async fn write(&mut self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
+    async fn write(&mut self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let values = std::mem::take(&mut self.values);
         if values.is_empty() {
             return Ok(());
         }
-        insert(change, self.table, &self.columns, values).await
+        insert(tx, self.table, &self.columns, values).await
     }
 }
 
 /// Returns the columns of a table, except for the column that the database generates.
-async fn columns(change: &mut DbTransaction, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
-    let columns = tables::columns(change, table).await?;
+async fn columns(tx: &mut DbTransaction, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
+    let columns = tables::columns(tx, table).await?;
     Ok(columns.into_iter().filter(|column| (table, column.name.as_str()) != GENERATED_COLUMN).collect())
 }
 

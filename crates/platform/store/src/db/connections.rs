@@ -21,8 +21,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const RECENTLY_CHECKED: Duration = Duration::from_millis(500);
 
 /// Creates a pool that connects on demand.
-pub(super) fn pool(options: &PgConnectOptions, size: u32, chosen: &ServerEpoch) -> PgPool {
-    let chosen = chosen.clone();
+pub(super) fn pool(options: &PgConnectOptions, size: u32, epoch: &ServerEpoch) -> PgPool {
+    let epoch = epoch.clone();
     PgPoolOptions::new()
         .max_connections(size)
         .acquire_timeout(ACQUIRE_TIMEOUT)
@@ -30,7 +30,7 @@ pub(super) fn pool(options: &PgConnectOptions, size: u32, chosen: &ServerEpoch) 
         .test_before_acquire(false)
         .after_release(|connection, _| Box::pin(async move { Ok(is_alive(connection).await) }))
         .before_acquire(move |connection, metadata| {
-            let is_current = chosen.is_current(metadata.age);
+            let is_current = epoch.is_current(metadata.age);
             let is_checked = metadata.idle_for < RECENTLY_CHECKED;
             Box::pin(async move { Ok(is_current && (is_checked || is_alive(connection).await)) })
         })
@@ -64,7 +64,8 @@ struct OpenConnection {
 }
 
 impl ProbeConnection {
-    /// Connects to the server that `pool` uses, unless the connection is open. A pool would keep retrying a server that refuses.
+    /// Connects to the server that `pool` uses, unless the connection is open. A pool would keep retrying a server that
+    /// rejects connections.
     pub(super) async fn open(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
         let opening = self.opening.clone().lock_owned().await;
         if self.idle.lock().is_some() {
@@ -100,7 +101,7 @@ impl ProbeConnection {
     pub(super) async fn close(&self) {
         let opened = self.idle.lock().take();
         if let Some(opened) = opened {
-            // The socket is closed whether or not the server receives the goodbye.
+            // The socket is closed whether or not the server receives the termination message.
             let _ = opened.connection.close().await;
         }
     }

@@ -158,12 +158,12 @@ impl Database {
         Self::open_for_node(url, schema, false, &jobs::Jobs::default()).await
     }
 
-    /// Opens a database like [`Database::open_with`]. If `knows_keys` is set, the node has cached keys and can serve
-    /// without the database, even if the database denies access.
+    /// Opens a database like [`Database::open_with`]. If `has_cached_keys` is set, the node has cached keys and can
+    /// serve without the database, even if the database denies access.
     pub(crate) async fn open_for_node(
         url: &str,
         schema: Schema,
-        knows_keys: bool,
+        has_cached_keys: bool,
         jobs: &jobs::Jobs,
     ) -> Result<Self, DatabaseError> {
         let (mut database, hosts) = if url.starts_with("postgres://") || url.starts_with("postgresql://") {
@@ -175,12 +175,12 @@ impl Database {
             hosts.select_primary().await;
             database.watch = Some(Arc::new(hosts.watch(jobs)));
         }
-        let reached = tokio::time::timeout(FIRST_CONNECT_TIMEOUT, database.measure_round_trip()).await;
-        let answers = matches!(reached, Ok(Ok(_)));
-        let ready = match reached {
+        let first_probe = tokio::time::timeout(FIRST_CONNECT_TIMEOUT, database.measure_round_trip()).await;
+        let is_reachable = matches!(first_probe, Ok(Ok(_)));
+        let ready = match first_probe {
             Ok(Ok(round_trip)) => {
                 // A node with cached keys can serve while the migration runs.
-                let round_trips = if knows_keys { SCHEMA_CHECK_ROUND_TRIPS } else { MIGRATION_ROUND_TRIPS };
+                let round_trips = if has_cached_keys { SCHEMA_CHECK_ROUND_TRIPS } else { MIGRATION_ROUND_TRIPS };
                 tokio::time::timeout(SCHEMA_WAIT + round_trips * round_trip, database.ensure_migrated()).await
             }
             failed => failed.map(|result| result.map(drop)),
@@ -188,14 +188,14 @@ impl Database {
         let name = &database.name;
         match ready {
             Ok(Ok(())) => {}
-            Ok(Err(error)) if knows_keys && is_access_denied(&error) => {
+            Ok(Err(error)) if has_cached_keys && is_access_denied(&error) => {
                 tracing::error!(%error, "the database denied access to this node; using cached API keys until access is restored");
             }
             Ok(Err(error)) if !database.is_unavailable(&error) => return Err(error),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "the database is unavailable; continuing without it until it recovers")
             }
-            Err(_) if answers => {
+            Err(_) if is_reachable => {
                 tracing::warn!(database = %name, "the database is being migrated; continuing without it until the migration finishes")
             }
             Err(_) => tracing::warn!(database = %name, "the database connection timed out; continuing without it"),
@@ -235,9 +235,10 @@ impl Database {
         // Floats are never read, and PgBouncer rejects the `extra_float_digits` setting.
         let hosts = hosts.into_iter().map(|host| host.application_name("tokligence").extra_float_digits(None));
         let all: Vec<PgConnectOptions> = hosts.collect();
-        let places: Vec<String> = all.iter().map(|host| format!("{}:{}", host.get_host(), host.get_port())).collect();
+        let addresses: Vec<String> =
+            all.iter().map(|host| format!("{}:{}", host.get_host(), host.get_port())).collect();
         let options = &all[0];
-        let name = format!("{}/{}", places.join(","), options.get_database().unwrap_or(""));
+        let name = format!("{}/{}", addresses.join(","), options.get_database().unwrap_or(""));
         let probes = ProbeConnection::default();
         let pools = Lane::ALL.map(|lane| connections::pool(options, lane.connections(), &probes.chosen));
         let hosts = (all.len() > 1).then(|| Hosts { all, pools: pools.clone(), chosen: probes.chosen.clone() });
@@ -340,7 +341,7 @@ impl Database {
             }
             Pools::Postgres([_, pool, _], _) => {
                 let migrated = migrate::postgres(&pool.connect_options(), self.schema, &self.name).await;
-                migrated.map_err(|why| match why {
+                migrated.map_err(|migration_error| match migration_error {
                     MigrationError::Failed(source) => failed(source),
                     MigrationError::Forgetful => DatabaseError::Pooler { name: self.name.clone() },
                 })

@@ -27,24 +27,25 @@ pub async fn read_tables(
     url: &str,
     tables: &[&'static str],
 ) -> Result<BTreeMap<&'static str, Vec<Value>>, ReadTablesError> {
-    let said = |error: sqlx::Error| match &error {
-        sqlx::Error::Database(refused) => ReadTablesError::Database(refused.message().to_owned()),
+    let describe_error = |error: sqlx::Error| match &error {
+        sqlx::Error::Database(database_error) => ReadTablesError::Database(database_error.message().to_owned()),
         _ => ReadTablesError::Database(error.to_string()),
     };
     let options = gateway_config::postgres_hosts(url).and_then(|hosts| hosts.into_iter().next());
     let options = options.ok_or(ReadTablesError::InvalidUrl)?;
     let options = options.application_name("tokligence").extra_float_digits(None);
-    let mut connection = PgConnection::connect_with(&options).await.map_err(said)?;
-    let mut reading = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await.map_err(said)?;
+    let mut connection = PgConnection::connect_with(&options).await.map_err(describe_error)?;
+    let mut reading =
+        connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await.map_err(describe_error)?;
     let mut all = BTreeMap::new();
     for table in tables {
-        let there =
+        let table_exists =
             sqlx::query("SELECT 1 FROM information_schema.tables WHERE table_name = $1 AND table_schema = 'public'");
         let mut rows = Vec::new();
-        if there.bind(*table).fetch_optional(&mut *reading).await.map_err(said)?.is_some() {
+        if table_exists.bind(*table).fetch_optional(&mut *reading).await.map_err(describe_error)?.is_some() {
             let text = format!("SELECT to_jsonb(t)::text AS line FROM public.\"{table}\" AS t");
-            for row in sqlx::query(AssertSqlSafe(text)).fetch_all(&mut *reading).await.map_err(said)? {
-                let line: String = row.try_get("line").map_err(said)?;
+            for row in sqlx::query(AssertSqlSafe(text)).fetch_all(&mut *reading).await.map_err(describe_error)? {
+                let line: String = row.try_get("line").map_err(describe_error)?;
                 rows.push(serde_json::from_str(&line).map_err(|error| ReadTablesError::InvalidRow(table, error))?);
             }
         }

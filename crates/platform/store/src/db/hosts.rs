@@ -51,16 +51,16 @@ pub(super) struct Hosts {
 impl Hosts {
     /// Points the pools at the writable server. Changes nothing if no server is writable.
     pub(super) async fn select_primary(&self) {
-        let asked = self.all.iter().map(async |host| {
+        let probes = self.all.iter().map(async |host| {
             let mut connection = PgConnection::connect_with(host).await?;
-            let takes_changes = is_writable(&mut connection).await;
+            let writable = is_writable(&mut connection).await;
             // The result is known, so a failure to close does not matter.
             let _ = connection.close().await;
-            takes_changes
+            writable
         });
-        let asked = asked.map(|asked| tokio::time::timeout(CONNECT_TIMEOUT, asked));
-        // The first writable server in the list wins, so there is no need to wait for those behind it.
-        let mut results = asked.collect::<FuturesOrdered<_>>().enumerate();
+        let probes = probes.map(|probes| tokio::time::timeout(CONNECT_TIMEOUT, probes));
+        // The first writable server in the list wins, so there is no need to wait for the remaining servers.
+        let mut results = probes.collect::<FuturesOrdered<_>>().enumerate();
         let host = loop {
             match results.next().await {
                 Some((index, Ok(Ok(true)))) => break &self.all[index],

@@ -22,7 +22,7 @@ pub(super) enum MigrationError {
     /// The database rejected the operation or is unreachable.
     #[error(transparent)]
     Failed(#[from] MigrateError),
-    /// A statement was prepared on one server connection and executed on another.
+    /// A connection pooler prepared a statement on one server connection and executed it on another.
     #[error("the connection does not keep prepared statements")]
     Forgetful,
 }
@@ -34,7 +34,7 @@ impl From<sqlx::Error> for MigrationError {
 }
 
 impl MigrationError {
-    /// Converts the errors that a transaction-mode pooler causes to `Forgetful`.
+    /// Converts the errors that a transaction-mode pooler causes to `IncompatiblePooler`.
     ///
     /// 26000 is an unknown prepared statement, and 42P05 is a duplicate prepared statement. See
     /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
@@ -81,8 +81,8 @@ async fn applied_versions(connection: &mut PgConnection) -> Result<Vec<i64>, sql
 }
 
 async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), MigrationError> {
-    let mut keeper = PgConnection::connect_with(options).await?;
-    let mut lock = keeper.begin().await?;
+    let mut lock_connection = PgConnection::connect_with(options).await?;
+    let mut lock = lock_connection.begin().await?;
     acquire_lock(&mut lock, name).await?;
     let mut worker = PgConnection::connect_with(options).await?;
     let schema = schema.postgres();
@@ -94,14 +94,14 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
         if applied.contains(&step.version) && done + 1 < steps.len() {
             continue;
         }
-        let began_us = boot_us();
+        let started_us = boot_us();
         let mut running = Box::pin(schema.run_direct(Some(step.version), &mut worker, false));
         loop {
             match tokio::time::timeout(PROGRESS_INTERVAL, &mut running).await {
-                Ok(ran) => break ran.map_err(|error| MigrationError::from(error).detect_pooler())?,
+                Ok(result) => break result.map_err(|error| MigrationError::from(error).detect_pooler())?,
                 Err(_) => {
                     let step = &*step.description;
-                    let seconds = seconds_since(began_us);
+                    let seconds = seconds_since(started_us);
                     tracing::info!(database = name, step, done, of = steps.len(), seconds, "migrating the database");
                     // Keep the lock's connection active, because firewalls drop idle connections.
                     sqlx::raw_sql("SELECT 1").execute(&mut *lock).await?;
@@ -117,7 +117,7 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
         sqlx::query(POOLER_PROBE_SQL).execute(&mut worker).await?;
     }
     // Both connections are private to this run, so a failure to close does not matter.
-    let _ = (worker.close().await, keeper.close().await);
+    let _ = (worker.close().await, lock_connection.close().await);
     Ok(())
 }
 
@@ -130,20 +130,20 @@ async fn acquire_lock(lock: &mut Transaction<'_, Postgres>, name: &str) -> Resul
     sqlx::raw_sql("SET LOCAL idle_in_transaction_session_timeout = 0").execute(&mut **lock).await?;
     let database: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&mut **lock).await?;
     let number = SQLX_LOCK * i64::from(crc32fast::hash(database.as_bytes()));
-    let began_us = boot_us();
-    let mut taking = Box::pin(sqlx::query("SELECT pg_advisory_xact_lock($1)").bind(number).execute(&mut **lock));
+    let started_us = boot_us();
+    let mut acquiring = Box::pin(sqlx::query("SELECT pg_advisory_xact_lock($1)").bind(number).execute(&mut **lock));
     loop {
-        match tokio::time::timeout(PROGRESS_INTERVAL, &mut taking).await {
-            Ok(taken) => return Ok(taken.map(drop)?),
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut acquiring).await {
+            Ok(result) => return Ok(result.map(drop)?),
             Err(_) => tracing::info!(
                 database = name,
-                seconds = seconds_since(began_us),
+                seconds = seconds_since(started_us),
                 "waiting for another node to finish migrating the database"
             ),
         }
     }
 }
 
-fn seconds_since(began_us: u64) -> u64 {
-    boot_us().saturating_sub(began_us) / 1_000_000
+fn seconds_since(started_us: u64) -> u64 {
+    boot_us().saturating_sub(started_us) / 1_000_000
 }

@@ -44,35 +44,36 @@ thread_local! {
 
 /// Records a query.
 pub(super) fn record_query(query: &Query) {
-    RECORDED_QUERIES.with_borrow_mut(|asked| {
-        asked.entry(query.text().to_owned()).or_insert_with(|| (query.clone(), 0)).1 += 1;
+    RECORDED_QUERIES.with_borrow_mut(|queries| {
+        queries.entry(query.text().to_owned()).or_insert_with(|| (query.clone(), 0)).1 += 1;
     });
 }
 
 /// Returns the number of executed queries whose text contains `part`.
 pub(crate) fn count_matching(part: &str) -> usize {
-    RECORDED_QUERIES
-        .with_borrow(|asked| asked.iter().filter(|(text, _)| text.contains(part)).map(|(_, (_, times))| times).sum())
+    RECORDED_QUERIES.with_borrow(|queries| {
+        queries.iter().filter(|(text, _)| text.contains(part)).map(|(_, (_, times))| times).sum()
+    })
 }
 
 /// Asserts that no recorded query scans a growing table. PostgreSQL must be configured to avoid sequential scans.
 pub(crate) async fn assert_no_scans(database: &Database) {
-    let (asked, problems) = scans(database).await;
-    assert!(asked > 5, "too little was asked");
+    let (checked, problems) = scans(database).await;
+    assert!(checked > 5, "too little was asked");
     assert!(problems.is_empty(), "whole tables are read:\n{}", problems.join("\n"));
 }
 
 /// Returns the number of checked queries and a description of each full table scan.
 async fn scans(database: &Database) -> (usize, Vec<String>) {
-    let asked = RECORDED_QUERIES.take();
-    let (how, column, scan) = match database.is_server() {
+    let queries = RECORDED_QUERIES.take();
+    let (explain_prefix, column, scan) = match database.is_server() {
         true => ("EXPLAIN ", "QUERY PLAN", "Seq Scan on "),
         false => ("EXPLAIN QUERY PLAN ", "detail", "SCAN "),
     };
     let reads = |text: &&String| ["SELECT", "UPDATE", "DELETE", "WITH"].iter().any(|verb| text.starts_with(verb));
     let mut problems = Vec::new();
-    for text in asked.keys().filter(reads) {
-        let plan = database.fetch_all(asked[text].0.clone().explain(how)).await.unwrap();
+    for text in queries.keys().filter(reads) {
+        let plan = database.fetch_all(queries[text].0.clone().explain(explain_prefix)).await.unwrap();
         for line in plan.iter().map(|row| row.text(column).unwrap()) {
             let scanned = line.split_once(scan).and_then(|(_, table)| table.split_whitespace().next());
             if scanned.is_some_and(|table| GROWING_TABLES.contains(&table)) {
@@ -80,7 +81,7 @@ async fn scans(database: &Database) -> (usize, Vec<String>) {
             }
         }
     }
-    (asked.keys().filter(reads).count(), problems)
+    (queries.keys().filter(reads).count(), problems)
 }
 
 #[tokio::test]
@@ -94,7 +95,7 @@ async fn a_full_table_scan_is_detected_on_both_databases() {
         for text in ["SELECT id FROM api_keys WHERE name = $1 OR $1 = ''", "SELECT id FROM users WHERE name = $1"] {
             database.fetch_all(super::sql::sql(text).bind("app")).await.unwrap();
         }
-        let (asked, problems) = scans(&database).await;
-        assert_eq!((asked, problems.len()), (2, 1), "{problems:?}");
+        let (checked, problems) = scans(&database).await;
+        assert_eq!((checked, problems.len()), (2, 1), "{problems:?}");
     }
 }

@@ -30,8 +30,8 @@ pub fn dynamic_sql(constants: String) -> Query {
 
 /// Creates an `INSERT` statement with one parameter per column. The column names must be constants.
 pub fn insert_sql(table: &'static str, columns: &str) -> Query {
-    let places: Vec<String> = (1..=columns.split(", ").count()).map(|place| format!("${place}")).collect();
-    dynamic_sql(format!("INSERT INTO {table} ({columns}) VALUES ({})", places.join(", ")))
+    let placeholders: Vec<String> = (1..=columns.split(", ").count()).map(|index| format!("${index}")).collect();
+    dynamic_sql(format!("INSERT INTO {table} ({columns}) VALUES ({})", placeholders.join(", ")))
 }
 
 /// Creates a statement from a constant, replacing each `{}` with the list of values.
@@ -44,8 +44,8 @@ pub fn sql_with_list<V: Into<Value>>(text: &'static str, values: impl IntoIterat
         let size = sizes.take_while(|size| size / 8 < values.len()).last().unwrap_or(1);
         values.resize(size, last);
     }
-    let places: Vec<String> = (1..=values.len()).map(|place| format!("${place}")).collect();
-    dynamic_sql(text.replace("{}", &places.join(", "))).bind_all(values)
+    let placeholders: Vec<String> = (1..=values.len()).map(|index| format!("${index}")).collect();
+    dynamic_sql(text.replace("{}", &placeholders.join(", "))).bind_all(values)
 }
 
 /// Creates a statement with very many values, each used once and in order.
@@ -90,10 +90,10 @@ impl Query {
         &self.text
     }
 
-    /// Prefixes the statement with `how`, to query its execution plan.
+    /// Prefixes the statement with `prefix`, to query its execution plan.
     #[cfg(test)]
-    pub(super) fn explain(self, how: &str) -> Self {
-        Self { text: Cow::Owned(format!("{how}{}", self.text)), ..self }
+    pub(super) fn explain(self, prefix: &str) -> Self {
+        Self { text: Cow::Owned(format!("{prefix}{}", self.text)), ..self }
     }
 
     pub(super) fn for_sqlite(mut self) -> PreparedQuery<Sqlite> {

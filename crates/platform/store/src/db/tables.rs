@@ -30,8 +30,8 @@ pub(super) fn select_list(columns: &[Column]) -> String {
 }
 
 /// Returns the columns of a table in their declared order.
-pub(super) async fn columns(change: &mut DbTransaction, table: &str) -> Result<Vec<Column>, sqlx::Error> {
-    let query = match change {
+pub(super) async fn columns(tx: &mut DbTransaction, table: &str) -> Result<Vec<Column>, sqlx::Error> {
+    let query = match tx {
         DbTransaction::Sqlite(_) => sql("SELECT name, type FROM pragma_table_info($1) ORDER BY cid"),
         DbTransaction::Postgres(_) => {
             sql("SELECT column_name::text AS name, data_type::text AS type FROM information_schema.columns \
@@ -39,7 +39,7 @@ pub(super) async fn columns(change: &mut DbTransaction, table: &str) -> Result<V
         }
     };
     let mut columns = Vec::new();
-    for row in change.fetch_all(query.bind(table)).await? {
+    for row in tx.fetch_all(query.bind(table)).await? {
         let name = row.text("name")?;
         let kind = match row.text("type")?.to_ascii_lowercase().as_str() {
             "text" => ColumnType::Text,
@@ -54,17 +54,17 @@ pub(super) async fn columns(change: &mut DbTransaction, table: &str) -> Result<V
 /// Inserts rows from a flat list of values. Table and column names must come from the database itself, never from
 /// external input.
 pub(super) async fn insert(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     table: &str,
     columns: &[Column],
     values: Vec<Value>,
 ) -> Result<(), sqlx::Error> {
-    insert_on_conflict(change, table, columns, values, "").await
+    insert_on_conflict(tx, table, columns, values, "").await
 }
 
 /// Inserts rows like [`insert`], with `conflict` as the clause that handles existing rows.
 pub(super) async fn insert_on_conflict(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     table: &str,
     columns: &[Column],
     values: Vec<Value>,
@@ -82,5 +82,5 @@ pub(super) async fn insert_on_conflict(
     let numbered =
         format!("{begin} OVERRIDING SYSTEM VALUE VALUES {} {conflict}", rows(&|place| format!("${}", place + 1)));
     let unnumbered = format!("{begin} VALUES {} {conflict}", rows(&|_| "?".to_owned()));
-    change.run(Query::positional(numbered, unnumbered).bind_all(values)).await.map(drop)
+    tx.run(Query::positional(numbered, unnumbered).bind_all(values)).await.map(drop)
 }

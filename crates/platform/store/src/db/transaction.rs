@@ -21,33 +21,33 @@ impl DbTransaction {
     pub fn fetch_all(&mut self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self {
-                Self::Sqlite(change) => Ok(rows(query.for_sqlite().fetch_all(&mut **change).await?, Row::Sqlite)),
-                Self::Postgres(change) => Ok(rows(query.for_postgres().fetch_all(&mut **change).await?, Row::Postgres)),
+                Self::Sqlite(tx) => Ok(rows(query.for_sqlite().fetch_all(&mut **tx).await?, Row::Sqlite)),
+                Self::Postgres(tx) => Ok(rows(query.for_postgres().fetch_all(&mut **tx).await?, Row::Postgres)),
             }
         })
     }
 
-    /// Runs a query and calls `see` for each row, without buffering the rows.
+    /// Runs a query and calls `visit` for each row, without buffering the rows.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn for_each_row<'a>(
         &'a mut self,
         query: Query,
-        mut see: impl FnMut(Row) + Send + 'a,
+        mut visit: impl FnMut(Row) + Send + 'a,
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
         Box::pin(async move {
             match self {
-                Self::Sqlite(change) => {
-                    let mut rows = query.for_sqlite().fetch(&mut **change);
+                Self::Sqlite(tx) => {
+                    let mut rows = query.for_sqlite().fetch(&mut **tx);
                     while let Some(row) = rows.try_next().await? {
-                        see(Row::Sqlite(row));
+                        visit(Row::Sqlite(row));
                     }
                 }
-                Self::Postgres(change) => {
-                    let mut rows = query.for_postgres().fetch(&mut **change);
+                Self::Postgres(tx) => {
+                    let mut rows = query.for_postgres().fetch(&mut **tx);
                     while let Some(row) = rows.try_next().await? {
-                        see(Row::Postgres(row));
+                        visit(Row::Postgres(row));
                     }
                 }
             }
@@ -66,30 +66,30 @@ impl DbTransaction {
         to: tokio::sync::mpsc::Sender<Vec<Row>>,
     ) -> BoxFuture<'_, Result<(), sqlx::Error>> {
         Box::pin(async move {
-            let mut some = Vec::with_capacity(size);
+            let mut chunk = Vec::with_capacity(size);
             match self {
-                Self::Sqlite(change) => {
-                    let mut rows = query.for_sqlite().fetch(&mut **change);
+                Self::Sqlite(tx) => {
+                    let mut rows = query.for_sqlite().fetch(&mut **tx);
                     while let Some(row) = rows.try_next().await? {
-                        some.push(Row::Sqlite(row));
-                        if some.len() == size && to.send(std::mem::take(&mut some)).await.is_err() {
+                        chunk.push(Row::Sqlite(row));
+                        if chunk.len() == size && to.send(std::mem::take(&mut chunk)).await.is_err() {
                             return Ok(());
                         }
                     }
                 }
-                Self::Postgres(change) => {
-                    let mut rows = query.for_postgres().fetch(&mut **change);
+                Self::Postgres(tx) => {
+                    let mut rows = query.for_postgres().fetch(&mut **tx);
                     while let Some(row) = rows.try_next().await? {
-                        some.push(Row::Postgres(row));
-                        if some.len() == size && to.send(std::mem::take(&mut some)).await.is_err() {
+                        chunk.push(Row::Postgres(row));
+                        if chunk.len() == size && to.send(std::mem::take(&mut chunk)).await.is_err() {
                             return Ok(());
                         }
                     }
                 }
             }
-            if !some.is_empty() {
+            if !chunk.is_empty() {
                 // A receiver that was dropped has failed with its own error.
-                let _ = to.send(some).await;
+                let _ = to.send(chunk).await;
             }
             Ok(())
         })
@@ -110,8 +110,8 @@ impl DbTransaction {
     pub fn run(&mut self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
             match self {
-                Self::Sqlite(change) => Ok(query.for_sqlite().execute(&mut **change).await?.rows_affected()),
-                Self::Postgres(change) => Ok(query.for_postgres().execute(&mut **change).await?.rows_affected()),
+                Self::Sqlite(tx) => Ok(query.for_sqlite().execute(&mut **tx).await?.rows_affected()),
+                Self::Postgres(tx) => Ok(query.for_postgres().execute(&mut **tx).await?.rows_affected()),
             }
         })
     }
@@ -123,8 +123,8 @@ impl DbTransaction {
     pub fn commit(self) -> BoxFuture<'static, Result<(), sqlx::Error>> {
         Box::pin(async move {
             match self {
-                Self::Sqlite(change) => change.commit().await,
-                Self::Postgres(change) => change.commit().await,
+                Self::Sqlite(tx) => tx.commit().await,
+                Self::Postgres(tx) => tx.commit().await,
             }
         })
     }

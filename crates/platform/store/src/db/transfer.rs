@@ -71,7 +71,7 @@ const RESERVED_IDS: u64 = 100_000;
 /// The number of earlier audit IDs to rescan. An event gets its ID before it commits, so it can appear after events
 /// with higher IDs.
 const RESCAN_IDS: u64 = 1_000;
-/// The period to rescan for late rows in tables that are followed by timestamp.
+/// The period to rescan for late rows in tables that are synchronized by timestamp.
 const RESCAN_US: u64 = 60_000_000;
 
 const HOUR_US: u64 = 3_600_000_000;
@@ -121,7 +121,7 @@ pub struct Progress {
 pub struct CopySummary {
     /// The number of rows copied and verified, by table.
     pub rows: BTreeMap<&'static str, u64>,
-    /// The position from which to follow later changes.
+    /// The position from which to synchronize later changes.
     pub followed: SyncCursor,
 }
 
@@ -149,106 +149,105 @@ impl DatabaseTransfer {
     /// # Errors
     /// See [`TransferError`].
     pub async fn start(from: Database, to: Database) -> Result<Self, TransferError> {
-        let mover = Self { from: from.with_lane(Lane::Reports), to };
-        let source = id(&mover.from).await?;
-        if source == id(&mover.to).await? {
+        let transfer = Self { from: from.with_lane(Lane::Reports), to };
+        let source = id(&transfer.from).await?;
+        if source == id(&transfer.to).await? {
             return Err(TransferError::Same);
         }
-        let mut change = mover.to.begin().await?;
+        let mut tx = transfer.to.begin().await?;
         let known = sql("SELECT source FROM database_moves WHERE source = $1").bind(source.as_str());
-        if change.fetch_optional(known).await?.is_none() {
+        if tx.fetch_optional(known).await?.is_none() {
             for table in ["teams", "users", "api_keys", USAGE] {
-                if change.fetch_optional(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_some()
-                {
-                    return Err(TransferError::InUse { name: mover.to.name().to_owned(), table });
+                if tx.fetch_optional(dynamic_sql(format!("SELECT 1 AS one FROM {table} LIMIT 1"))).await?.is_some() {
+                    return Err(TransferError::InUse { name: transfer.to.name().to_owned(), table });
                 }
             }
         }
         let begin = sql("INSERT INTO database_moves (source, began_at) VALUES ($1, $2) ON CONFLICT (source) \
                          DO UPDATE SET began_at = excluded.began_at, done_at = NULL");
-        change.run(begin.bind(source.as_str()).bind(wall_us())).await?;
-        mover.set_totals_trigger(&mut change, false).await?;
-        change.commit().await?;
-        Ok(mover)
+        tx.run(begin.bind(source.as_str()).bind(wall_us())).await?;
+        transfer.set_totals_trigger(&mut tx, false).await?;
+        tx.commit().await?;
+        Ok(transfer)
     }
 
     /// Copies and verifies a snapshot of the source.
     ///
     /// # Errors
     /// See [`TransferError`].
-    pub async fn copy(&self, mut tell: impl FnMut(Progress) + Send) -> Result<CopySummary, TransferError> {
+    pub async fn copy(&self, mut on_progress: impl FnMut(Progress) + Send) -> Result<CopySummary, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();
         let mut rows = BTreeMap::new();
-        rows.insert(USAGE, self.copy_usage(&mut reading, &mut tell).await?);
-        let of = rows[USAGE];
-        let mut change = self.to.begin().await?;
+        rows.insert(USAGE, self.copy_usage(&mut reading, &mut on_progress).await?);
+        let total = rows[USAGE];
+        let mut tx = self.to.begin().await?;
         // These rows come first, because a trigger adds them to the totals, which are replaced below.
-        change.run(dynamic_sql(format!("DELETE FROM {REJECTIONS}"))).await?;
-        let columns = self.common_columns(&mut reading, &mut change, REJECTIONS).await?;
-        copy_rows(&mut reading, &mut change, REJECTIONS, &columns, None).await?;
-        rows.insert(REJECTIONS, verify_table(&mut reading, &mut change, REJECTIONS, &columns).await?);
+        tx.run(dynamic_sql(format!("DELETE FROM {REJECTIONS}"))).await?;
+        let columns = self.common_columns(&mut reading, &mut tx, REJECTIONS).await?;
+        copy_rows(&mut reading, &mut tx, REJECTIONS, &columns, None).await?;
+        rows.insert(REJECTIONS, verify_table(&mut reading, &mut tx, REJECTIONS, &columns).await?);
         for table in TABLES.into_iter().rev() {
-            change.run(dynamic_sql(format!("DELETE FROM {table}"))).await?;
+            tx.run(dynamic_sql(format!("DELETE FROM {table}"))).await?;
         }
         for table in TABLES {
-            tell(Progress { table, done: of, of });
-            let columns = self.common_columns(&mut reading, &mut change, table).await?;
-            copy_rows(&mut reading, &mut change, table, &columns, None).await?;
-            rows.insert(table, verify_table(&mut reading, &mut change, table, &columns).await?);
+            on_progress(Progress { table, done: total, of: total });
+            let columns = self.common_columns(&mut reading, &mut tx, table).await?;
+            copy_rows(&mut reading, &mut tx, table, &columns, None).await?;
+            rows.insert(table, verify_table(&mut reading, &mut tx, table, &columns).await?);
         }
-        tell(Progress { table: USAGE, done: of, of });
-        let columns = self.common_columns(&mut reading, &mut change, USAGE).await?;
-        verify_table(&mut reading, &mut change, USAGE, &columns).await?;
+        on_progress(Progress { table: USAGE, done: total, of: total });
+        let columns = self.common_columns(&mut reading, &mut tx, USAGE).await?;
+        verify_table(&mut reading, &mut tx, USAGE, &columns).await?;
         let last = reading.fetch_optional(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
         let last = last.map_or(Ok(0), |row| row.unsigned("last"))?;
-        advance_sequences(&mut change).await?;
-        self.set_totals_trigger(&mut change, true).await?;
+        advance_sequences(&mut tx).await?;
+        self.set_totals_trigger(&mut tx, true).await?;
         let done = sql("UPDATE database_moves SET done_at = $2 WHERE source = $1");
-        change.run(done.bind(id(&self.from).await?.as_str()).bind(wall_us())).await?;
-        change.commit().await?;
+        tx.run(done.bind(id(&self.from).await?.as_str()).bind(wall_us())).await?;
+        tx.commit().await?;
         Ok(CopySummary { rows, followed: SyncCursor { last, seen: BTreeSet::new(), at_us } })
     }
 
-    /// Applies the changes made since `followed`, and returns their number. Rows with a newer version in the
+    /// Applies the changes made since `cursor`, and returns their number. Rows with a newer version in the
     /// destination are kept.
     ///
     /// # Errors
     /// See [`TransferError`].
-    pub async fn sync_changes(&self, followed: &mut SyncCursor) -> Result<usize, TransferError> {
+    pub async fn sync_changes(&self, cursor: &mut SyncCursor) -> Result<usize, TransferError> {
         let mut reading = self.from.begin_reading().await?;
         let at_us = wall_us();
         let new = sql("SELECT id, target_kind, target_id FROM audit_events WHERE id > $1 ORDER BY id")
-            .bind(followed.last.saturating_sub(RESCAN_IDS));
+            .bind(cursor.last.saturating_sub(RESCAN_IDS));
         let mut events = Vec::new();
         for row in reading.fetch_all(new).await? {
             events.push((row.unsigned("id")?, row.text("target_kind")?, row.text("target_id")?));
         }
-        let is_first = followed.seen.is_empty();
-        events.retain(|(id, ..)| if is_first { *id > followed.last } else { !followed.seen.contains(id) });
-        let mut change = self.to.begin().await?;
+        let is_first = cursor.seen.is_empty();
+        events.retain(|(id, ..)| if is_first { *id > cursor.last } else { !cursor.seen.contains(id) });
+        let mut tx = self.to.begin().await?;
         for (_, kind, target) in &events {
-            self.sync_object(&mut reading, &mut change, kind, target).await?;
+            self.sync_object(&mut reading, &mut tx, kind, target).await?;
         }
         let first = events.first().map_or(0, |event| event.0);
         let last = events.last().map_or(0, |event| event.0);
         if last > 0 {
             let numbers = format!("id >= {first} AND id <= {last}");
-            self.add_rows(&mut reading, &mut change, "audit_events", &numbers).await?;
+            self.add_rows(&mut reading, &mut tx, "audit_events", &numbers).await?;
         }
         for table in ["responses", "idempotency", REJECTIONS] {
-            let since = format!("created_at >= {}", followed.at_us.saturating_sub(RESCAN_US));
-            self.add_rows(&mut reading, &mut change, table, &since).await?;
+            let since = format!("created_at >= {}", cursor.at_us.saturating_sub(RESCAN_US));
+            self.add_rows(&mut reading, &mut tx, table, &since).await?;
         }
-        change.commit().await?;
-        followed.seen.extend(events.iter().map(|(id, ..)| *id));
-        followed.last = followed.last.max(last);
-        followed.at_us = at_us;
-        let late = followed.last.saturating_sub(RESCAN_IDS);
-        followed.seen = followed.seen.split_off(&late);
+        tx.commit().await?;
+        cursor.seen.extend(events.iter().map(|(id, ..)| *id));
+        cursor.last = cursor.last.max(last);
+        cursor.at_us = at_us;
+        let late = cursor.last.saturating_sub(RESCAN_IDS);
+        cursor.seen = cursor.seen.split_off(&late);
         // Events from before the first call are already in the destination.
         if is_first {
-            followed.seen.extend(late..=followed.last);
+            cursor.seen.extend(late..=cursor.last);
         }
         Ok(events.len())
     }
@@ -263,28 +262,28 @@ impl DatabaseTransfer {
         let counts = |rows: Vec<Row>| -> Result<BTreeMap<u64, u64>, sqlx::Error> {
             rows.iter().map(|row| Ok((row.unsigned("hour")?, row.unsigned("n")?))).collect()
         };
-        let there = counts(reading.fetch_all(dynamic_sql(hours.clone())).await?)?;
-        let mut here = counts(self.to.fetch_all(dynamic_sql(hours)).await?)?;
+        let source_counts = counts(reading.fetch_all(dynamic_sql(hours.clone())).await?)?;
+        let mut destination_counts = counts(self.to.fetch_all(dynamic_sql(hours)).await?)?;
         let mut done = 0;
-        let of = there.values().sum();
-        for (hour, count) in there {
-            if here.remove(&hour) != Some(count) {
-                let mut change = self.to.begin().await?;
-                let within = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
-                change.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
-                let columns = self.common_columns(reading, &mut change, USAGE).await?;
-                copy_rows(reading, &mut change, USAGE, &columns, Some(&within)).await?;
-                change.commit().await?;
+        let total = source_counts.values().sum();
+        for (hour, count) in source_counts {
+            if destination_counts.remove(&hour) != Some(count) {
+                let mut tx = self.to.begin().await?;
+                let condition = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
+                tx.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {condition}"))).await?;
+                let columns = self.common_columns(reading, &mut tx, USAGE).await?;
+                copy_rows(reading, &mut tx, USAGE, &columns, Some(&condition)).await?;
+                tx.commit().await?;
             }
             done += count;
-            tell(Progress { table: USAGE, done, of });
+            tell(Progress { table: USAGE, done, of: total });
         }
         // Delete the hours that were removed from the source after an earlier attempt.
-        for hour in here.into_keys() {
-            let within = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
-            self.to.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
+        for hour in destination_counts.into_keys() {
+            let condition = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
+            self.to.run(dynamic_sql(format!("DELETE FROM {USAGE} WHERE {condition}"))).await?;
         }
-        Ok(of)
+        Ok(total)
     }
 
     /// Copies the object that an audit event changed.
@@ -306,8 +305,8 @@ impl DatabaseTransfer {
                     self.add_rows(from, to, table, "1 = 1").await?;
                 }
                 // Changing a profile also changes the limits of the keys, users and teams that use it.
-                let had = [("key", "api_keys"), ("user", "users"), ("team", "teams")];
-                for (kind, table) in had.into_iter().filter(|_| kind == "profile") {
+                let owner_tables = [("key", "api_keys"), ("user", "users"), ("team", "teams")];
+                for (kind, table) in owner_tables.into_iter().filter(|_| kind == "profile") {
                     let query = dynamic_sql(format!("SELECT id FROM {table} WHERE profile = $1")).bind(target);
                     for row in from.fetch_all(query).await? {
                         let id = hex::encode(row.bytes::<16>("id")?);
@@ -334,10 +333,10 @@ impl DatabaseTransfer {
                     "key" => self.sync_key(from, to, id).await?,
                     kind => self.sync_owner(from, to, kind, id).await?,
                 }
-                let [here, there] = [blob(to, id), blob(from, id)];
-                let which = |blob: &str| format!("scope_kind = '{kind}' AND scope_id = {blob}");
-                to.run(dynamic_sql(format!("DELETE FROM extra_limits WHERE {}", which(&here)))).await?;
-                self.add_rows(from, to, "extra_limits", &which(&there)).await
+                let [destination_id, source_id] = [blob(to, id), blob(from, id)];
+                let condition = |blob: &str| format!("scope_kind = '{kind}' AND scope_id = {blob}");
+                to.run(dynamic_sql(format!("DELETE FROM extra_limits WHERE {}", condition(&destination_id)))).await?;
+                self.add_rows(from, to, "extra_limits", &condition(&source_id)).await
             }
             // All other events change only the ledger.
             _ => Ok(()),
@@ -349,8 +348,8 @@ impl DatabaseTransfer {
         let version =
             "SELECT m.version, k.key_hash FROM api_keys AS k JOIN token_metadata AS m ON m.token_hash = k.key_hash";
         let old = to.fetch_optional(dynamic_sql(format!("{version} WHERE k.id = {blob}"))).await?;
-        let blob_there = self::blob(from, id);
-        let new = from.fetch_optional(dynamic_sql(format!("{version} WHERE k.id = {blob_there}"))).await?;
+        let source_blob = self::blob(from, id);
+        let new = from.fetch_optional(dynamic_sql(format!("{version} WHERE k.id = {source_blob}"))).await?;
         let versions = [old.as_ref(), new.as_ref()].map(|row| row.map_or(Ok(0), |row| row.unsigned("version")));
         let [old_version, new_version] = versions;
         if old_version? > new_version? {
@@ -360,15 +359,15 @@ impl DatabaseTransfer {
             let hash: [u8; 32] = old.bytes("key_hash")?;
             to.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash)).await?;
         }
-        self.upsert_rows(from, to, "api_keys", &format!("id = {blob_there}"), "id").await?;
+        self.upsert_rows(from, to, "api_keys", &format!("id = {source_blob}"), "id").await?;
         if let Some(new) = new {
             let hash = self::blob(from, &hex::encode(new.bytes::<32>("key_hash")?));
             self.upsert_rows(from, to, "token_metadata", &format!("token_hash = {hash}"), "token_hash").await?;
         }
         to.run(dynamic_sql(format!("DELETE FROM earlier_secrets WHERE key_id = {blob}"))).await?;
-        self.add_rows(from, to, "earlier_secrets", &format!("key_id = {blob_there}")).await?;
+        self.add_rows(from, to, "earlier_secrets", &format!("key_id = {source_blob}")).await?;
         // Copy the key's pending ledger updates. They are idempotent, so duplicates are harmless.
-        self.add_rows(from, to, "outbox", &format!("scope_id = {blob_there}")).await
+        self.add_rows(from, to, "outbox", &format!("scope_id = {source_blob}")).await
     }
 
     async fn sync_owner(
@@ -379,10 +378,12 @@ impl DatabaseTransfer {
         id: &str,
     ) -> Result<(), TransferError> {
         let table = if kind == "team" { "teams" } else { "users" };
-        let here = blob(to, id);
-        let there = blob(from, id);
+        let destination_id = blob(to, id);
+        let source_id = blob(from, id);
         let mut versions = [0; 2];
-        for (version, (change, blob)) in versions.iter_mut().zip([(&mut *to, &here), (&mut *from, &there)]) {
+        for (version, (change, blob)) in
+            versions.iter_mut().zip([(&mut *to, &destination_id), (&mut *from, &source_id)])
+        {
             let row =
                 change.fetch_optional(dynamic_sql(format!("SELECT version FROM {table} WHERE id = {blob}"))).await?;
             *version = row.map_or(Ok(0), |row| row.unsigned("version"))?;
@@ -390,13 +391,13 @@ impl DatabaseTransfer {
         if versions[0] > versions[1] {
             return Ok(());
         }
-        self.upsert_rows(from, to, table, &format!("id = {there}"), "id").await?;
+        self.upsert_rows(from, to, table, &format!("id = {source_id}"), "id").await?;
         let limits = |blob: &str| format!("scope_kind = '{kind}' AND scope_id = {blob}");
-        to.run(dynamic_sql(format!("DELETE FROM tenant_limits WHERE {}", limits(&here)))).await?;
-        self.add_rows(from, to, "tenant_limits", &limits(&there)).await?;
-        to.run(dynamic_sql(format!("DELETE FROM more_teams WHERE user_id = {here}"))).await?;
-        self.add_rows(from, to, "more_teams", &format!("user_id = {there}")).await?;
-        self.add_rows(from, to, "outbox", &format!("scope_id = {there}")).await
+        to.run(dynamic_sql(format!("DELETE FROM tenant_limits WHERE {}", limits(&destination_id)))).await?;
+        self.add_rows(from, to, "tenant_limits", &limits(&source_id)).await?;
+        to.run(dynamic_sql(format!("DELETE FROM more_teams WHERE user_id = {destination_id}"))).await?;
+        self.add_rows(from, to, "more_teams", &format!("user_id = {source_id}")).await?;
+        self.add_rows(from, to, "outbox", &format!("scope_id = {source_id}")).await
     }
 
     /// Inserts the matching rows that the destination lacks.
@@ -405,10 +406,10 @@ impl DatabaseTransfer {
         from: &mut DbTransaction,
         to: &mut DbTransaction,
         table: &'static str,
-        which: &str,
+        condition: &str,
     ) -> Result<(), TransferError> {
         let columns = self.common_columns(from, to, table).await?;
-        self.write_rows(from, to, table, (&columns, which), "ON CONFLICT DO NOTHING").await
+        self.write_rows(from, to, table, (&columns, condition), "ON CONFLICT DO NOTHING").await
     }
 
     /// Inserts or updates the matching rows. `key` is the column that identifies a row.
@@ -417,14 +418,14 @@ impl DatabaseTransfer {
         from: &mut DbTransaction,
         to: &mut DbTransaction,
         table: &'static str,
-        which: &str,
+        condition: &str,
         key: &str,
     ) -> Result<(), TransferError> {
         let columns = self.common_columns(from, to, table).await?;
         let others = columns.iter().filter(|column| column.name != key);
         let set: Vec<_> = others.map(|column| format!("{0} = excluded.{0}", column.name)).collect();
         let conflict = format!("ON CONFLICT ({key}) DO UPDATE SET {}", set.join(", "));
-        self.write_rows(from, to, table, (&columns, which), &conflict).await
+        self.write_rows(from, to, table, (&columns, condition), &conflict).await
     }
 
     async fn write_rows(
@@ -432,13 +433,13 @@ impl DatabaseTransfer {
         from: &mut DbTransaction,
         to: &mut DbTransaction,
         table: &str,
-        (columns, which): (&[Column], &str),
+        (columns, condition): (&[Column], &str),
         conflict: &str,
     ) -> Result<(), TransferError> {
-        let rows = from.fetch_all(select_query(table, columns, Some(which))).await?;
-        for some in rows.chunks(VALUES_MAX / columns.len()) {
-            let mut values = Vec::with_capacity(some.len() * columns.len());
-            for row in some {
+        let rows = from.fetch_all(select_query(table, columns, Some(condition))).await?;
+        for chunk in rows.chunks(VALUES_MAX / columns.len()) {
+            let mut values = Vec::with_capacity(chunk.len() * columns.len());
+            for row in chunk {
                 values.extend(cells(row, columns)?);
             }
             insert_on_conflict(to, table, columns, values, conflict).await?;
@@ -455,19 +456,20 @@ impl DatabaseTransfer {
         to: &mut DbTransaction,
         table: &str,
     ) -> Result<Vec<Column>, TransferError> {
-        let there = tables::columns(from, table).await?;
-        let mut here = tables::columns(to, table).await?;
-        here.retain(|column| there.iter().any(|other| other.name == column.name) && column.name != "summed");
-        here.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(here)
+        let source_columns = tables::columns(from, table).await?;
+        let mut destination_columns = tables::columns(to, table).await?;
+        destination_columns
+            .retain(|column| source_columns.iter().any(|other| other.name == column.name) && column.name != "summed");
+        destination_columns.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(destination_columns)
     }
 
     /// Enables or disables the trigger that adds usage records to the destination's totals. It must be off while the
     /// totals are also being copied.
-    async fn set_totals_trigger(&self, change: &mut DbTransaction, on: bool) -> Result<(), TransferError> {
-        if let DbTransaction::Postgres(_) = change {
-            let how = if on { "ENABLE" } else { "DISABLE" };
-            change.run(dynamic_sql(format!("ALTER TABLE {USAGE} {how} TRIGGER usage_summed"))).await?;
+    async fn set_totals_trigger(&self, tx: &mut DbTransaction, on: bool) -> Result<(), TransferError> {
+        if let DbTransaction::Postgres(_) = tx {
+            let action = if on { "ENABLE" } else { "DISABLE" };
+            tx.run(dynamic_sql(format!("ALTER TABLE {USAGE} {action} TRIGGER usage_summed"))).await?;
         }
         Ok(())
     }
@@ -499,16 +501,16 @@ impl Database {
 }
 
 /// Formats an ID as a SQL blob literal. The ID must be hexadecimal, whatever the audit event contains.
-fn blob(of: &DbTransaction, id: &str) -> String {
-    match of {
+fn blob(tx: &DbTransaction, id: &str) -> String {
+    match tx {
         DbTransaction::Sqlite(_) => format!("x'{id}'"),
         DbTransaction::Postgres(_) => format!("'\\x{id}'::bytea"),
     }
 }
 
-fn select_query(table: &str, columns: &[Column], which: Option<&str>) -> Query {
-    let which = which.map(|which| format!(" WHERE {which}")).unwrap_or_default();
-    dynamic_sql(format!("SELECT {} FROM {table}{which}", tables::select_list(columns)))
+fn select_query(table: &str, columns: &[Column], condition: Option<&str>) -> Query {
+    let condition = condition.map(|condition| format!(" WHERE {condition}")).unwrap_or_default();
+    dynamic_sql(format!("SELECT {} FROM {table}{condition}", tables::select_list(columns)))
 }
 
 /// Returns the values of a row in a form that both databases can store.
@@ -528,7 +530,7 @@ async fn copy_rows(
     to: &mut DbTransaction,
     table: &'static str,
     columns: &[Column],
-    which: Option<&str>,
+    condition: Option<&str>,
 ) -> Result<(), TransferError> {
     let mut written = columns.to_vec();
     let marks = table == USAGE && matches!(to, DbTransaction::Sqlite(_));
@@ -536,7 +538,7 @@ async fn copy_rows(
         written.push(Column { name: "summed".to_owned(), kind: ColumnType::Whole });
     }
     let (sender, mut receiver) = mpsc::channel(2);
-    let read = from.stream_rows(select_query(table, columns, which), VALUES_MAX / written.len(), sender);
+    let read = from.stream_rows(select_query(table, columns, condition), VALUES_MAX / written.len(), sender);
     let write = async {
         while let Some(rows) = receiver.recv().await {
             let mut values = Vec::with_capacity(rows.len() * written.len());
@@ -553,18 +555,18 @@ async fn copy_rows(
 }
 
 /// Advances the destination's ID sequences past the copied IDs and past the IDs that may still arrive.
-async fn advance_sequences(change: &mut DbTransaction) -> Result<(), sqlx::Error> {
+async fn advance_sequences(tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
     for table in AUTO_ID_TABLES {
-        match change {
+        match tx {
             DbTransaction::Sqlite(_) => {
                 let query = "UPDATE sqlite_sequence SET seq = seq + $2 WHERE name = $1";
-                change.run(sql(query).bind(table).bind(RESERVED_IDS)).await?;
+                tx.run(sql(query).bind(table).bind(RESERVED_IDS)).await?;
             }
             DbTransaction::Postgres(_) => {
                 let query = format!(
                     "SELECT setval(pg_get_serial_sequence('{table}', 'id'), coalesce(max(id), 0) + {RESERVED_IDS}) AS n FROM {table}"
                 );
-                change.fetch_all(dynamic_sql(query)).await?;
+                tx.fetch_all(dynamic_sql(query)).await?;
             }
         }
     }

@@ -24,7 +24,7 @@ pub(super) struct Restrictions {
     pub(super) profile: String,
     pub(super) allowed_ips: AllowedIps,
     pub(super) expires_at: Option<u64>,
-    /// The key's `people_by` and `people_profile`.
+    /// The key's `end_user_source` and `end_user_profile`.
     pub(super) end_users: [String; 2],
 }
 
@@ -136,7 +136,7 @@ impl AdminSettings {
 
     /// Returns whether a value, where 0 means unlimited, grows beyond its recorded maximum.
     fn is_exceeded(&self, name: &str, old: u64, new: u64) -> bool {
-        self.0.get(name).is_some_and(|most| new != old && (new == 0 || new > old.max(*most)))
+        self.0.get(name).is_some_and(|max| new != old && (new == 0 || new > old.max(*max)))
     }
 }
 

@@ -116,7 +116,7 @@ impl Breaker {
     /// Runs a query on the store, unless the store is down.
     pub(super) async fn query<T, E: fmt::Display>(
         &self,
-        question: impl Future<Output = Result<T, E>>,
+        query: impl Future<Output = Result<T, E>>,
     ) -> Result<T, StoreDown> {
         let mut opened = pin!(self.opened.notified());
         if self.is_open() {
@@ -124,7 +124,7 @@ impl Breaker {
         }
         tokio::select! {
             biased;
-            answer = question => match answer {
+            answer = query => match answer {
                 Ok(answer) => {
                     self.answered.fetch_add(1, Ordering::Relaxed);
                     return Ok(answer);
@@ -139,27 +139,27 @@ impl Breaker {
     }
 
     /// Completes when the store has not responded for a whole deadline. Requests a probe in the meantime if
-    /// `is_doubted` is set.
+    /// `is_urgent` is set.
     ///
     /// Steps in which this process itself was late do not count against the store, up to `LATE_STEPS_MAX` steps in
     /// total.
-    async fn wait_for_stall(&self, is_doubted: bool) {
+    async fn wait_for_stall(&self, is_urgent: bool) {
         let step = self.deadline() / STEPS;
         let in_time_us = u64::try_from((2 * step + GRACE).as_micros()).unwrap_or(u64::MAX);
-        let mut answered = self.answered.load(Ordering::Relaxed);
-        let mut silent = 0;
+        let mut responses = self.answered.load(Ordering::Relaxed);
+        let mut silent_steps = 0;
         let mut all = 0;
-        while silent < STEPS && all < LATE_STEPS_MAX {
-            let began_us = boot_us();
+        while silent_steps < STEPS && all < LATE_STEPS_MAX {
+            let started_us = boot_us();
             tokio::time::sleep(step).await;
             let now = self.answered.load(Ordering::Relaxed);
-            if now != answered || self.is_connecting.load(Ordering::Relaxed) {
-                (answered, silent, all) = (now, 0, 0);
+            if now != responses || self.is_connecting.load(Ordering::Relaxed) {
+                (responses, silent_steps, all) = (now, 0, 0);
                 continue;
             }
             all += 1;
-            silent += u32::from(boot_us().saturating_sub(began_us) <= in_time_us);
-            if all == 1 && is_doubted {
+            silent_steps += u32::from(boot_us().saturating_sub(started_us) <= in_time_us);
+            if all == 1 && is_urgent {
                 self.doubted.notify_one();
             }
         }
@@ -202,15 +202,15 @@ impl Breaker {
     }
 
     /// Checks once whether the store is up, and reconnects if the connection for probes is broken.
-    async fn probe(&self, store: &impl Probe, is_doubted: bool) {
-        if self.ping(store, is_doubted).await.is_ok() {
+    async fn probe(&self, store: &impl Probe, is_urgent: bool) {
+        if self.ping(store, is_urgent).await.is_ok() {
             return;
         }
         self.is_connecting.store(true, Ordering::Relaxed);
         let connected = store.connect().await;
         self.is_connecting.store(false, Ordering::Relaxed);
         let pinged = match connected {
-            Ok(()) => self.ping(store, is_doubted).await,
+            Ok(()) => self.ping(store, is_urgent).await,
             Err(error) => Err(error.to_string()),
         };
         if let Err(cause) = pinged {
@@ -219,12 +219,12 @@ impl Breaker {
     }
 
     /// Makes and measures one round trip. An error means that the connection is unusable.
-    async fn ping(&self, store: &impl Probe, is_doubted: bool) -> Result<(), String> {
+    async fn ping(&self, store: &impl Probe, is_urgent: bool) -> Result<(), String> {
         let started_us = boot_us();
         tokio::select! {
             biased;
             response = store.ping() => response.map_err(|error| error.to_string())?,
-            () = self.ping_timeout(is_doubted) => return Err(NO_RESPONSE.to_owned()),
+            () = self.ping_timeout(is_urgent) => return Err(NO_RESPONSE.to_owned()),
         }
         let took_us = boot_us().saturating_sub(started_us);
         self.round_trip.record(took_us);
@@ -241,11 +241,11 @@ impl Breaker {
 
     /// Trips the breaker when a probe is overdue, which happens sooner if a request is waiting. Completes when the
     /// probe's connection counts as dead.
-    async fn ping_timeout(&self, is_doubted: bool) {
+    async fn ping_timeout(&self, is_urgent: bool) {
         if self.is_open() {
             return tokio::time::sleep(PROBE_TIMEOUT).await;
         }
-        if !is_doubted {
+        if !is_urgent {
             // The deadline starts in either case.
             let _ = tokio::time::timeout(PROBE_TIMEOUT, self.doubted.notified()).await;
         }
@@ -257,13 +257,13 @@ impl Breaker {
     /// Probes the store forever: often while it is down, and periodically while it is up, so that an outage is known before a
     /// request needs the store.
     pub(super) async fn watch(&self, store: &impl Probe, reporter: &jobs::Reporter) {
-        let mut is_doubted = false;
+        let mut is_urgent = false;
         loop {
-            self.probe(store, is_doubted).await;
+            self.probe(store, is_urgent).await;
             self.probed.notify_one();
             reporter.report(&if self.is_open() { Err("the key store is unavailable") } else { Ok(()) });
             let pause = if self.is_open() { DOWN_PROBE_INTERVAL } else { UP_PROBE_INTERVAL };
-            is_doubted = tokio::time::timeout(pause, self.doubted.notified()).await.is_ok();
+            is_urgent = tokio::time::timeout(pause, self.doubted.notified()).await.is_ok();
         }
     }
 

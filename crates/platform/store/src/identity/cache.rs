@@ -61,9 +61,9 @@ impl Cache {
     pub(super) fn new(keys_max: usize) -> Self {
         // Start unbounded and then resize, so that memory is allocated on demand instead of for the full capacity.
         let mut known = LruCache::unbounded();
-        let refused = LruCache::new(REJECTED_MAX);
+        let rejected = LruCache::new(REJECTED_MAX);
         known.resize(NonZeroUsize::new(keys_max).unwrap_or(NonZeroUsize::MIN));
-        Self { state: Mutex::new(State { known, refused, flights: HashMap::new(), forgotten: 0 }) }
+        Self { state: Mutex::new(State { known, refused: rejected, flights: HashMap::new(), forgotten: 0 }) }
     }
 
     /// Returns the cached result for a key, or `None` if the entry is missing or stale.
@@ -75,18 +75,18 @@ impl Cache {
             Some(_) => return None,
             None => {}
         }
-        let refused = *state.refused.peek(key)?;
-        if now < refused.until_boot_us {
-            return Some(Err(refused.why));
+        let rejected = *state.refused.peek(key)?;
+        if now < rejected.until_boot_us {
+            return Some(Err(rejected.why));
         }
         state.refused.pop(key);
         None
     }
 
     /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
-    pub(super) fn extend_stale(&self, key: &KeyHash, since: CacheEpoch) -> Option<Arc<Caller>> {
+    pub(super) fn extend_stale(&self, key: &KeyHash, epoch: CacheEpoch) -> Option<Arc<Caller>> {
         let mut state = self.state.lock();
-        if CacheEpoch(state.forgotten) != since {
+        if CacheEpoch(state.forgotten) != epoch {
             return None;
         }
         let known = state.known.get_mut(key)?;
@@ -107,22 +107,22 @@ impl Cache {
 
     /// Caches a store's result. Returns false if a key was invalidated in the meantime, in which case the query must be
     /// repeated. `StoresDown` errors are not cached.
-    pub(super) fn insert(&self, key: KeyHash, since: CacheEpoch, answer: &Lookup, fresh_us: u64) -> bool {
+    pub(super) fn insert(&self, key: KeyHash, epoch: CacheEpoch, result: &Lookup, fresh_us: u64) -> bool {
         let mut state = self.state.lock();
-        if CacheEpoch(state.forgotten) != since {
+        if CacheEpoch(state.forgotten) != epoch {
             return false;
         }
-        match answer {
+        match result {
             Ok(caller) => {
                 state.refused.pop(&key);
                 let fresh_until_boot_us = base::clock::boot_us() + fresh_us;
                 state.known.put(key, CachedKey { caller: Arc::clone(caller), fresh_until_boot_us });
             }
             Err(LookupError::StoresDown) => {}
-            Err(why) => {
+            Err(error) => {
                 state.known.pop(&key);
                 let until_boot_us = base::clock::boot_us() + REJECTION_TTL_US;
-                state.refused.put(key, RejectedKey { why: *why, until_boot_us });
+                state.refused.put(key, RejectedKey { why: *error, until_boot_us });
             }
         }
         true
@@ -136,28 +136,29 @@ impl Cache {
         state.flights.remove(key);
     }
 
-    /// Evicts the callers that `judge` reports as gone, and forces a reload of the callers that it reports as stale.
-    pub(super) fn invalidate_with(&self, judge: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
+    /// Evicts the callers that `classify` marks for eviction, and forces a reload of the callers that it marks as
+    /// stale.
+    pub(super) fn invalidate_with(&self, classify: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
         let mut state = self.state.lock();
         state.forgotten += 1;
-        let mut gone = Vec::new();
+        let mut evicted = Vec::new();
         for (key, known) in &mut state.known {
-            match judge(key, &known.caller) {
+            match classify(key, &known.caller) {
                 CacheVerdict::Good => {}
                 CacheVerdict::Stale => known.fresh_until_boot_us = 0,
-                CacheVerdict::Gone => gone.push(*key),
+                CacheVerdict::Gone => evicted.push(*key),
             }
         }
-        for key in gone {
+        for key in evicted {
             state.known.pop(&key);
         }
         state.flights.clear();
     }
 
-    /// Returns a cached caller that satisfies `is_it`.
-    pub(super) fn find(&self, is_it: impl Fn(&Caller) -> bool) -> Option<(KeyHash, Arc<Caller>)> {
+    /// Returns a cached caller that satisfies `predicate`.
+    pub(super) fn find(&self, predicate: impl Fn(&Caller) -> bool) -> Option<(KeyHash, Arc<Caller>)> {
         let state = self.state.lock();
-        let found = state.known.iter().find(|(_, known)| is_it(&known.caller));
+        let found = state.known.iter().find(|(_, known)| predicate(&known.caller));
         found.map(|(key, known)| (*key, Arc::clone(&known.caller)))
     }
 
@@ -175,8 +176,8 @@ pub(super) struct SingleFlight<'a> {
 
 impl SingleFlight<'_> {
     /// Runs the query, or waits for the result if another participant is already running it.
-    pub(super) async fn run_or_wait(&self, ask: impl Future<Output = Lookup>) -> Lookup {
-        self.cell.get_or_init(|| ask).await.clone()
+    pub(super) async fn run_or_wait(&self, query: impl Future<Output = Lookup>) -> Lookup {
+        self.cell.get_or_init(|| query).await.clone()
     }
 }
 

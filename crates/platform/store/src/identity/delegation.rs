@@ -89,12 +89,12 @@ pub(super) fn common_models(key: &[String], team: &[String]) -> Option<Vec<Strin
     if key.is_empty() || team.is_empty() {
         return Some(key.to_vec());
     }
-    let within = |some: &[String], others: &[String]| {
+    let allowed_by = |models: &[String], others: &[String]| {
         let allowed = ModelPatterns::new(others);
-        some.iter().filter(|model| allowed.allows(model)).cloned().collect::<Vec<_>>()
+        models.iter().filter(|model| allowed.allows(model)).cloned().collect::<Vec<_>>()
     };
-    let mut both = within(key, team);
-    let more: Vec<String> = within(team, key).into_iter().filter(|model| !both.contains(model)).collect();
+    let mut both = allowed_by(key, team);
+    let more: Vec<String> = allowed_by(team, key).into_iter().filter(|model| !both.contains(model)).collect();
     both.extend(more);
     Some(both).filter(|both| !both.is_empty())
 }

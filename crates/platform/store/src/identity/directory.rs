@@ -32,18 +32,18 @@ impl Identity {
     pub fn create_key<'a>(
         &'a self,
         new: &'a NewKey,
-        once: Option<&'a IdempotentRequest>,
+        idempotency: Option<&'a IdempotentRequest>,
         actor: &'a Actor,
     ) -> BoxFuture<'a, Result<(Key, Secret), StoreError>> {
-        Box::pin(async move { self.write(self.store().create(new, once, actor)).await })
+        Box::pin(async move { self.write(self.store().create(new, idempotency, actor)).await })
     }
 
     /// Returns the ID of the object that an idempotent request has already created, if any.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn find_completed(&self, once: &IdempotentRequest) -> Result<Option<String>, StoreError> {
-        self.read(self.store().find_completed(once)).await
+    pub async fn find_completed(&self, idempotency: &IdempotentRequest) -> Result<Option<String>, StoreError> {
+        self.read(self.store().find_completed(idempotency)).await
     }
 
     /// Claims an idempotent request whose effect is outside the database. Returns true if the request has already been
@@ -51,21 +51,21 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn claim(&self, once: &IdempotentRequest) -> Result<bool, StoreError> {
-        self.write(self.store().claim(once)).await
+    pub async fn claim(&self, idempotency: &IdempotentRequest) -> Result<bool, StoreError> {
+        self.write(self.store().claim(idempotency)).await
     }
 
     /// Marks a claimed request as completed.
-    pub async fn confirm(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
-        self.write(self.store().confirm(once)).await
+    pub async fn confirm(&self, idempotency: &IdempotentRequest) -> Result<(), StoreError> {
+        self.write(self.store().confirm(idempotency)).await
     }
 
     /// Releases the claim on a request that had no effect.
-    pub async fn unclaim(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
-        self.write(self.store().unclaim(once)).await
+    pub async fn unclaim(&self, idempotency: &IdempotentRequest) -> Result<(), StoreError> {
+        self.write(self.store().unclaim(idempotency)).await
     }
 
-    /// Returns one page of at most [`super::PAGE`] keys, in creation order.
+    /// Returns one page of at most [`super::PAGE_SIZE`] keys, in creation order.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -100,10 +100,10 @@ impl Identity {
         &self,
         which: &KeyRef,
         until_wall_us: u64,
-        once: Option<&IdempotentRequest>,
+        idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret), StoreError> {
-        let (key, secret, hashes) = self.write(self.store().rotate(which, until_wall_us, once, actor)).await?;
+        let (key, secret, hashes) = self.write(self.store().rotate(which, until_wall_us, idempotency, actor)).await?;
         self.evict_from_caches(&hashes).await;
         Ok((key, secret))
     }
@@ -138,22 +138,22 @@ impl Identity {
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn key_to_revoke(&self, which: &KeyRef) -> Result<(Arc<Caller>, Vec<KeyHash>), StoreError> {
-        let down = match self.secrets(which).await {
+        let store_error = match self.secrets(which).await {
             Ok((key, hashes)) => return Ok((key.caller, hashes)),
             Err(StoreError::Down(error)) => StoreError::Down(error),
             Err(error) => return Err(error),
         };
-        let is_it = |caller: &Caller| match which {
+        let is_match = |caller: &Caller| match which {
             KeyRef::Id(id) => caller.key_id == *id,
             KeyRef::Prefix(prefix) => *caller.key_prefix == **prefix,
             KeyRef::Name(name) => *caller.key_name == **name,
         };
-        let remembered = self.inner.cache.find(is_it);
+        let remembered = self.inner.cache.find(is_match);
         let found = remembered.or_else(|| {
-            let (hash, record) = self.inner.layers.snapshot().search(|record| is_it(&record.caller(None)))?;
+            let (hash, record) = self.inner.layers.snapshot().search(|record| is_match(&record.caller(None)))?;
             Some((hash, Arc::new(record.caller(None))))
         });
-        found.map(|(hash, caller)| (caller, vec![hash])).ok_or(down)
+        found.map(|(hash, caller)| (caller, vec![hash])).ok_or(store_error)
     }
 
     /// Writes a revocation that the ledger already has to the database, as soon as the database responds.
@@ -181,38 +181,38 @@ impl Identity {
     pub async fn create_owner(
         &self,
         new: NewOwner,
-        once: Option<&IdempotentRequest>,
+        idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
-        self.write(self.store().create_owner(new, once, actor)).await
+        self.write(self.store().create_owner(new, idempotency, actor)).await
     }
 
-    /// Creates all of these users if `is_meant` is set and none of them is rejected. Returns the errors of the rejected
-    /// users with their numbers.
+    /// Creates all of these users if `should_commit` is set and none of them is rejected. Returns the errors of the
+    /// rejected users with their numbers.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
-        is_meant: bool,
+        should_commit: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
-        self.write(self.store().create_users(new, is_meant, actor)).await
+        self.write(self.store().create_users(new, should_commit, actor)).await
     }
 
     /// Returns the names of these keys, users and teams. Omits unnamed scopes, and returns an empty map if the database
     /// is unavailable.
-    pub async fn names(&self, of: &[Scope]) -> BTreeMap<Scope, String> {
-        self.read(self.store().names(of)).await.unwrap_or_default()
+    pub async fn names(&self, scopes: &[Scope]) -> BTreeMap<Scope, String> {
+        self.read(self.store().names(scopes)).await.unwrap_or_default()
     }
 
     /// Returns the names of these keys, users and teams. Unlike `names`, this function reports database errors.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn try_names(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
-        self.read(self.store().names(of)).await
+    pub async fn try_names(&self, scopes: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
+        self.read(self.store().names(scopes)).await
     }
 
     /// Returns one page of users or teams, in creation order.
@@ -282,7 +282,8 @@ impl Identity {
         self.read(self.store().list_price_setting()).await
     }
 
-    /// Returns up to `most` active keys that have a budget and satisfy `is_wanted`. `owner` restricts them to one key, user or team.
+    /// Returns up to `limit` active keys that have a budget and satisfy `is_wanted`. `owner` restricts them to one key,
+    /// user or team.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -290,9 +291,9 @@ impl Identity {
         &self,
         owner: Option<ledger::model::Scope>,
         is_wanted: &(dyn Fn(&super::Caller) -> bool + Sync),
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<std::sync::Arc<super::Caller>>, StoreError> {
-        self.read(self.store().keys_with_budgets(owner, is_wanted, most)).await
+        self.read(self.store().keys_with_budgets(owner, is_wanted, limit)).await
     }
 
     /// Enables or disables the built-in list prices.
@@ -437,10 +438,10 @@ impl Identity {
         let reports = &self.inner.layers.reports;
         let work = work(self.database().with_lane(Lane::Reports));
         self.read(async move {
-            let turn = reports.acquire(size).await?;
+            let permit = reports.acquire(size).await?;
             let running = tokio::spawn(async move {
                 let done = work.await;
-                drop(turn);
+                drop(permit);
                 done
             });
             running.await.unwrap_or_else(|broken| Err(StoreError::Corrupt(broken.to_string())))
@@ -473,13 +474,17 @@ impl Identity {
     pub(super) fn mark_stale(&self, scope: Scope) {
         self.inner.payers.mark_stale(scope);
         self.inner.cache.invalidate_with(|_, caller| {
-            let of = match scope.kind {
+            let tenant_id = match scope.kind {
                 ScopeKind::Key => Some(caller.key_id),
                 ScopeKind::User => caller.user,
                 ScopeKind::Team => caller.team,
                 ScopeKind::Session => None,
             };
-            if of == Some(scope.id) { super::cache::CacheVerdict::Stale } else { super::cache::CacheVerdict::Good }
+            if tenant_id == Some(scope.id) {
+                super::cache::CacheVerdict::Stale
+            } else {
+                super::cache::CacheVerdict::Good
+            }
         });
     }
 }

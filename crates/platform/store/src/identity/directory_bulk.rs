@@ -44,8 +44,8 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn quota_increases(&self, of: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
-        self.read(self.store().quota_increases(of)).await
+    pub async fn quota_increases(&self, scope: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
+        self.read(self.store().quota_increases(scope)).await
     }
 
     /// Returns the temporary quota increases of all keys, users and teams.
@@ -62,13 +62,13 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn grant_increase(
         &self,
-        of: Scope,
+        scope: Scope,
         quota: QuotaKind,
         amount: u64,
         ends_at: u64,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.write(self.store().grant_increase(of, quota, amount, ends_at, actor)).await
+        self.write(self.store().grant_increase(scope, quota, amount, ends_at, actor)).await
     }
 
     /// Reverts the quota increases that have expired by `now`, and returns their number.
@@ -85,13 +85,13 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_model_quotas(
         &self,
-        of: Scope,
+        scope: Scope,
         models: &[String],
         change: &LimitsChange,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        self.write(self.store().set_model_quotas(of, models, change, actor)).await?;
-        self.mark_stale(of);
+        self.write(self.store().set_model_quotas(scope, models, change, actor)).await?;
+        self.mark_stale(scope);
         Ok(())
     }
 
@@ -99,16 +99,16 @@ impl Identity {
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn model_quota_owner(&self, of: Scope) -> Result<Option<ModelQuotaOwner>, StoreError> {
-        self.read(self.store().model_quota_owner(of)).await
+    pub async fn model_quota_owner(&self, scope: Scope) -> Result<Option<ModelQuotaOwner>, StoreError> {
+        self.read(self.store().model_quota_owner(scope)).await
     }
 
     /// Erases the names of a removed user from records, reports and the audit log.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
-    pub async fn anonymize_user(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        self.write(self.store().anonymize_user(person, actor)).await
+    pub async fn anonymize_user(&self, user: &Owner, actor: &Actor) -> Result<(), StoreError> {
+        self.write(self.store().anonymize_user(user, actor)).await
     }
 
     /// Returns the keys whose current secrets have these hashes, including revoked keys.
@@ -135,7 +135,7 @@ impl Identity {
         self.write(self.store().record_external_spend(scope, period, nano_usd)).await
     }
 
-    /// Creates and updates users, teams and keys from an external source, if `is_meant` is set and no entry is
+    /// Creates and updates users, teams and keys from an external source, if `should_commit` is set and no entry is
     /// rejected. Returns the errors of the rejected entries with their indexes.
     ///
     /// # Errors
@@ -143,9 +143,9 @@ impl Identity {
     pub fn import<'a>(
         &'a self,
         all: &'a [ImportEntry],
-        is_meant: bool,
+        should_commit: bool,
         actor: &'a Actor,
     ) -> BoxFuture<'a, Result<Vec<(usize, StoreError)>, StoreError>> {
-        Box::pin(async move { self.write(self.store().import(all, is_meant, actor)).await })
+        Box::pin(async move { self.write(self.store().import(all, should_commit, actor)).await })
     }
 }

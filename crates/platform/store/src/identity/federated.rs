@@ -222,8 +222,8 @@ impl TokenCache {
 
 impl Identity {
     /// Sets the verifier for tokens. Only the first call has an effect.
-    pub fn set_token_verifier(&self, issuers: Arc<dyn TokenVerifier>) {
-        let _ = self.inner.tokens.issuers.set(issuers);
+    pub fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
+        let _ = self.inner.tokens.issuers.set(verifier);
     }
 
     /// Resolves an uncached token to its caller. Concurrent lookups of the same token share one verification.
@@ -236,16 +236,16 @@ impl Identity {
 
     async fn verify_token(&self, token: &str) -> Lookup {
         let tokens = &self.inner.tokens;
-        let issuers = tokens.issuers.get().ok_or(LookupError::Unknown)?;
-        let (vouched, mut until) = issuers.verify(token).await?;
-        let key = vouched.hash();
-        let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|verdicts| verdicts.supports_sign_in());
+        let verifier = tokens.issuers.get().ok_or(LookupError::Unknown)?;
+        let (claims, mut until) = verifier.verify(token).await?;
+        let key = claims.hash();
+        let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|ledger| ledger.supports_sign_in());
         if !may_have_roles {
             return Err(LookupError::Token(
                 "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
             ));
         }
-        match self.write(self.store().sync_claims(&vouched)).await {
+        match self.write(self.store().sync_claims(&claims)).await {
             Ok(changed) => {
                 if changed {
                     self.evict_from_caches(&[key]).await;
@@ -257,7 +257,7 @@ impl Identity {
                 until = until.min(cluster_wall_us() + OUTAGE_TTL_US)
             }
             Err(error) => {
-                tracing::info!(issuer = vouched.issuer, %error, "rejected a token");
+                tracing::info!(issuer = claims.issuer, %error, "rejected a token");
                 return Err(LookupError::Token(match error {
                     StoreError::Invalid { field: "team", .. } => "the token's team does not exist on this gateway",
                     StoreError::SignIn(rejection) => rejection.message(),
@@ -268,7 +268,7 @@ impl Identity {
         let known = || tokens.known.lock();
         known().put(KeyHash::from_secret(token), (key, until));
         match self.lookup_in_memory(&key) {
-            Some(answer) => answer,
+            Some(result) => result,
             None => self.lookup_uncached(key).await,
         }
     }
@@ -280,13 +280,13 @@ impl Identity {
     /// Returns a [`StoreError`] if the operation fails.
     pub async fn sign_in(
         &self,
-        vouched: &FederatedIdentity,
+        claims: &FederatedIdentity,
         ends_at: u64,
         counts_until: Option<u64>,
     ) -> Result<(Owner, Secret), StoreError> {
-        let (person, secret) = self.write(self.store().sign_in(vouched, ends_at, counts_until)).await?;
-        self.mark_stale(person.scope);
-        Ok((person, secret))
+        let (user, secret) = self.write(self.store().sign_in(claims, ends_at, counts_until)).await?;
+        self.mark_stale(user.scope);
+        Ok((user, secret))
     }
 
     /// Authorizes the program that presents this device code to call models as the user until `ends_at`.

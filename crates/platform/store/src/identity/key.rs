@@ -143,16 +143,16 @@ impl NewKey {
     }
 }
 
-fn check_end_user_source(place: &str, has_user: bool) -> Result<(), StoreError> {
+fn check_end_user_source(source: &str, has_user: bool) -> Result<(), StoreError> {
     const SECRETS: [&str; 5] = ["authorization", "cookie", "api-key", "token", "jwt"];
-    let problem = if place.is_empty() {
+    let problem = if source.is_empty() {
         return Ok(());
     } else if has_user {
         "End users can be identified only for application keys, and this key belongs to a user. Assign the key to a \
          team instead."
-    } else if place.len() > NAME_CHARS_MAX || reqwest::header::HeaderName::from_lowercase(place.as_bytes()).is_err() {
+    } else if source.len() > NAME_CHARS_MAX || reqwest::header::HeaderName::from_lowercase(source.as_bytes()).is_err() {
         "The end-user source must be `user` or a header name, e.g. X-OpenWebUI-User-Email."
-    } else if SECRETS.iter().any(|word| place.contains(word)) {
+    } else if SECRETS.iter().any(|word| source.contains(word)) {
         "The end-user source cannot be a header that contains credentials, because its value would appear in reports."
     } else {
         return Ok(());
@@ -160,12 +160,13 @@ fn check_end_user_source(place: &str, has_user: bool) -> Result<(), StoreError> 
     Err(StoreError::invalid("people_by", problem))
 }
 
-/// Converts a user's name from an external system to a valid name of at most `most` characters.
-pub(super) fn sanitize_name(said: &str, most: usize) -> String {
-    let name: String = said.trim().chars().map(|c| if is_name_char(c) { c } else { '_' }).take(most).collect();
+/// Converts a user's name from an external system to a valid name of at most `max_chars` characters.
+pub(super) fn sanitize_name(external_name: &str, max_chars: usize) -> String {
+    let name: String =
+        external_name.trim().chars().map(|c| if is_name_char(c) { c } else { '_' }).take(max_chars).collect();
     match check_name(name.trim()) {
         Ok(()) => name.trim().to_owned(),
-        Err(_) => format!("_{name}").chars().take(most).collect::<String>().trim().to_owned(),
+        Err(_) => format!("_{name}").chars().take(max_chars).collect::<String>().trim().to_owned(),
     }
 }
 
@@ -262,8 +263,8 @@ impl KeyChange {
 }
 
 /// Returns the suspension time that results from a request to suspend or resume. An existing suspension keeps its time.
-pub(super) fn suspension_time(asked: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
-    match asked {
+pub(super) fn suspension_time(suspend: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
+    match suspend {
         None => now,
         Some(true) => now.or(Some(wall_us)),
         Some(false) => None,
@@ -365,7 +366,7 @@ pub struct Source {
     pub said: String,
 }
 
-/// Returns an origin in the form that is kept for a forgotten user.
+/// Returns an origin in the form that is kept for an anonymized user.
 pub fn hashed_origin(origin: &str) -> String {
     const PREFIX: &str = "forgotten:";
     if origin.starts_with(PREFIX) {

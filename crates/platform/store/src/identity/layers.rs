@@ -99,17 +99,17 @@ impl Layers {
     }
 
     /// Looks up a key in each layer in turn.
-    pub(super) async fn lookup(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, since: CacheEpoch) -> LayerResult {
-        let only = |lookup| LayerResult { lookup, promote: None, is_unconfirmed: false };
+    pub(super) async fn lookup(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, epoch: CacheEpoch) -> LayerResult {
+        let confirmed = |lookup| LayerResult { lookup, promote: None, is_unconfirmed: false };
         if self.is_revoked(hash, &[]) {
-            return only(Err(LookupError::Revoked));
+            return confirmed(Err(LookupError::Revoked));
         }
         if let Some(record) = self.query_redis(hash).await {
-            return only(self.resolve_record(hash, &self.names.restore(record), None));
+            return confirmed(self.resolve_record(hash, &self.names.restore(record), None));
         }
         match self.query_sql(hash).await {
-            Ok(None) => only(Err(LookupError::Unknown)),
-            Ok(Some(KeyMatch { revoked: true, .. })) => only(Err(LookupError::Revoked)),
+            Ok(None) => confirmed(Err(LookupError::Unknown)),
+            Ok(Some(KeyMatch { revoked: true, .. })) => confirmed(Err(LookupError::Revoked)),
             Ok(Some(KeyMatch { record, .. })) => {
                 self.names.remember(&record);
                 LayerResult {
@@ -119,14 +119,14 @@ impl Layers {
                 }
             }
             Err(StoreDown { .. }) => {
-                LayerResult { is_unconfirmed: true, ..only(self.lookup_offline(hash, cache, since)) }
+                LayerResult { is_unconfirmed: true, ..confirmed(self.lookup_offline(hash, cache, epoch)) }
             }
         }
     }
 
     /// Looks up a key among the stale cache entries, and then in the snapshot.
-    pub(super) fn lookup_offline(&self, hash: &KeyHash, cache: &Cache, since: CacheEpoch) -> Lookup {
-        if let Some(caller) = cache.extend_stale(hash, since) {
+    pub(super) fn lookup_offline(&self, hash: &KeyHash, cache: &Cache, epoch: CacheEpoch) -> Lookup {
+        if let Some(caller) = cache.extend_stale(hash, epoch) {
             return self.apply_ledger(hash, self.without_outdated_role(caller));
         }
         let found = self.snapshot().find(hash);
@@ -152,14 +152,14 @@ impl Layers {
     async fn query_redis(self: &Arc<Self>, hash: &KeyHash) -> Option<Record> {
         self.redis.as_ref()?;
         let layers = Arc::clone(self);
-        let ask = move |hashes: Vec<KeyHash>| {
+        let run_batch = move |hashes: Vec<KeyHash>| {
             let layers = Arc::clone(&layers);
             async move {
                 let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
                 breaker.query(redis.get(&hashes)).await
             }
         };
-        let found = match self.asked.redis.submit(*hash, ask).await {
+        let found = match self.asked.redis.submit(*hash, run_batch).await {
             // Treat a record as a miss if the ledger has a newer version.
             Ok(found) => found.filter(|record| self.is_current(record)),
             Err(StoreDown { was_asked }) => {
@@ -176,17 +176,17 @@ impl Layers {
     /// Looks up a key in the database, which is the authoritative store.
     async fn query_sql(self: &Arc<Self>, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreDown> {
         let layers = Arc::clone(self);
-        let ask = move |hashes: Vec<KeyHash>| {
+        let run_batch = move |hashes: Vec<KeyHash>| {
             let layers = Arc::clone(&layers);
             async move { layers.find(&hashes).await }
         };
-        let found = self.asked.sql.submit(*hash, ask).await.inspect_err(|down| {
+        let found = self.asked.sql.submit(*hash, run_batch).await.inspect_err(|down| {
             if down.was_asked {
                 LookupCounts::add(&self.counts.sql_error);
             }
         })?;
-        let good = found.as_ref().is_some_and(|found| !found.revoked);
-        LookupCounts::add(if good { &self.counts.sql_hit } else { &self.counts.sql_miss });
+        let is_active = found.as_ref().is_some_and(|found| !found.revoked);
+        LookupCounts::add(if is_active { &self.counts.sql_hit } else { &self.counts.sql_miss });
         Ok(found)
     }
 
@@ -209,12 +209,12 @@ impl Layers {
     /// Applies the ledger's state to a caller. Rejects a revoked caller, and substitutes newer limits if the ledger has
     /// any.
     fn apply_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
-        let Some(verdicts) = self.verdicts.get() else { return Ok(caller) };
+        let Some(ledger) = self.verdicts.get() else { return Ok(caller) };
         let scopes = caller.versioned_scopes();
-        if verdicts.is_revoked(&hash.0, &scopes.map(|(scope, _)| scope)) {
+        if ledger.is_revoked(&hash.0, &scopes.map(|(scope, _)| scope)) {
             return Err(LookupError::Revoked);
         }
-        let newer = scopes.iter().filter_map(|(scope, version)| verdicts.newer_limits(*scope, *version));
+        let newer = scopes.iter().filter_map(|(scope, version)| ledger.newer_limits(*scope, *version));
         let newer: Vec<TenantLimits> = newer.collect();
         if newer.is_empty() {
             return Ok(caller);
@@ -227,9 +227,9 @@ impl Layers {
         all.dedup_by_key(|tenant| tenant.scope);
         caller.tenants = all.into();
         for limits in newer {
-            let places = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team];
-            let place = places.iter().position(|kind| *kind == limits.scope.kind);
-            place.into_iter().for_each(|place| caller.versions[place] = limits.version);
+            let kinds = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team];
+            let index = kinds.iter().position(|kind| *kind == limits.scope.kind);
+            index.into_iter().for_each(|index| caller.versions[index] = limits.version);
         }
         Ok(Arc::new(caller))
     }
@@ -239,22 +239,22 @@ impl Layers {
     }
 
     fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
-        let Some(verdicts) = self.verdicts.get() else { return true };
+        let Some(ledger) = self.verdicts.get() else { return true };
         // Compare store versions only. The ledger applies scheduled limits itself, so they do not make the record
         // outdated.
         let is_newer = |limits: TenantLimits, version| limits.store_version() > version;
         scopes.iter().all(|&(scope, version)| {
-            verdicts.newer_limits(scope, version).is_none_or(|limits| !is_newer(limits, version))
+            ledger.newer_limits(scope, version).is_none_or(|limits| !is_newer(limits, version))
         })
     }
 
     pub(super) fn is_revoked(&self, hash: &KeyHash, scopes: &[Scope]) -> bool {
-        self.verdicts.get().is_some_and(|verdicts| verdicts.is_revoked(&hash.0, scopes))
+        self.verdicts.get().is_some_and(|ledger| ledger.is_revoked(&hash.0, scopes))
     }
 
     pub(super) fn is_outdated(&self, caller: &Caller) -> bool {
         let newer = |(scope, version): &(Scope, u64)| {
-            self.verdicts.get().is_some_and(|verdicts| verdicts.newer_limits(*scope, *version).is_some())
+            self.verdicts.get().is_some_and(|ledger| ledger.newer_limits(*scope, *version).is_some())
         };
         caller.versioned_scopes().iter().any(newer)
     }
@@ -265,17 +265,17 @@ impl Layers {
             return;
         }
         let layers = Arc::clone(self);
-        let write = move |kept: Vec<CachedRecord>| {
+        let write = move |records: Vec<CachedRecord>| {
             let layers = Arc::clone(&layers);
             async move {
                 let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
                 let put = async {
-                    let put = redis.put(&kept).await;
+                    let put = redis.put(&records).await;
                     // Track write failures separately, because a full Redis still responds to reads.
                     layers.redis_refused.store(put.is_err(), Ordering::Relaxed);
                     put
                 };
-                breaker.query(put).await.map(|()| vec![(); kept.len()])
+                breaker.query(put).await.map(|()| vec![(); records.len()])
             }
         };
         // A failed write only means that the record is not cached.
@@ -303,9 +303,9 @@ impl Caller {
 }
 
 /// Shortens a duration by a random amount of up to 20%, so that entries cached together do not expire together.
-pub(super) fn jittered(most: Duration) -> Duration {
+pub(super) fn jittered(duration: Duration) -> Duration {
     let mut byte = [0u8; 1];
     // If randomness is unavailable, there is no jitter, which only makes the load less even.
     let _ = getrandom::fill(&mut byte);
-    most - most * u32::from(byte[0]) / (5 * 255)
+    duration - duration * u32::from(byte[0]) / (5 * 255)
 }

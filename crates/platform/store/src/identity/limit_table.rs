@@ -238,18 +238,18 @@ impl LimitRow {
 /// Returns the SQL columns of the limits, in the order of [`Limits::values`].
 pub(super) fn columns() -> [&'static str; VALUE_COUNT] {
     let mut columns = [""; VALUE_COUNT];
-    for (place, column) in columns.iter_mut().enumerate() {
-        *column = row_at(place).map_or("soft_quotas", |row| row.column);
+    for (index, column) in columns.iter_mut().enumerate() {
+        *column = row_at(index).map_or("soft_quotas", |row| row.column);
     }
     columns
 }
 
 /// Returns the row for the value at this index of a stored record, or `None` for the soft quota bit set.
-pub(super) fn row_at(place: usize) -> Option<&'static LimitRow> {
-    match place {
+pub(super) fn row_at(index: usize) -> Option<&'static LimitRow> {
+    match index {
         SOFT_INDEX => None,
-        place if place < SOFT_INDEX => LIMITS.get(place),
-        place => LIMITS.get(place - 1),
+        index if index < SOFT_INDEX => LIMITS.get(index),
+        index => LIMITS.get(index - 1),
     }
 }
 

@@ -73,14 +73,14 @@ pub struct LimitsChange {
 impl Limits {
     /// Returns the values in storage order. The index of a value never changes.
     pub(super) fn values(&self) -> [u64; VALUE_COUNT] {
-        std::array::from_fn(|place| row_at(place).map_or(self.soft_quotas.bits(), |row| row.get(self)))
+        std::array::from_fn(|index| row_at(index).map_or(self.soft_quotas.bits(), |row| row.get(self)))
     }
 
     /// Builds limits from values in storage order.
     pub(super) fn from_values(values: [u64; VALUE_COUNT]) -> Self {
         let mut limits = Self { soft_quotas: SoftQuotas::from_bits(values[SOFT_INDEX]), ..Self::default() };
-        for (place, value) in values.into_iter().enumerate() {
-            row_at(place).into_iter().for_each(|row| row.set(&mut limits, value));
+        for (index, value) in values.into_iter().enumerate() {
+            row_at(index).into_iter().for_each(|row| row.set(&mut limits, value));
         }
         limits
     }
@@ -92,8 +92,8 @@ impl Limits {
 
     /// Returns these limits with one quota replaced.
     #[must_use]
-    pub fn with_quota(mut self, kind: QuotaKind, most: u64) -> Self {
-        self.quotas[usize::from(kind.number())] = most;
+    pub fn with_quota(mut self, kind: QuotaKind, amount: u64) -> Self {
+        self.quotas[usize::from(kind.number())] = amount;
         self
     }
 
@@ -199,8 +199,8 @@ impl LimitsChange {
 
     /// Returns the kinds of scheduled limits that correspond to the limits in this update.
     pub fn timed_kinds(&self) -> BTreeSet<TimedKind> {
-        let named = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
-        named.filter_map(|(row, _)| row.timed_kind()).collect()
+        let specified = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
+        specified.filter_map(|(row, _)| row.timed_kind()).collect()
     }
 
     /// Returns whether all limits in this update are quotas.
@@ -210,33 +210,34 @@ impl LimitsChange {
 
     /// Applies the update and returns the new limits. Removing a rate limit also removes its burst, and removing a
     /// quota also removes its soft flag.
-    pub fn apply_to(&self, now: Limits) -> Limits {
-        let mut then = Limits {
-            soft_quotas: self.soft_quotas.unwrap_or(now.soft_quotas),
-            time_zone: self.time_zone.unwrap_or(now.time_zone),
-            ..now
+    pub fn apply_to(&self, current: Limits) -> Limits {
+        let mut updated = Limits {
+            soft_quotas: self.soft_quotas.unwrap_or(current.soft_quotas),
+            time_zone: self.time_zone.unwrap_or(current.time_zone),
+            ..current
         };
         for (row, value) in LIMITS.iter().zip(self.values) {
-            value.into_iter().for_each(|value| row.set(&mut then, value));
+            value.into_iter().for_each(|value| row.set(&mut updated, value));
         }
         let rps = self.get("rps");
         let rpm = self.get("rpm");
         if rps.is_none() && rpm.is_some_and(|rpm| rpm > 0) {
-            then.rps = 0;
+            updated.rps = 0;
         }
         if rpm.is_none() && rps.is_some_and(|rps| rps > 0) {
-            then.rpm = 0;
+            updated.rpm = 0;
         }
         if self.soft_quotas.is_none() {
-            then.soft_quotas = SoftQuotas::from_kinds(now.soft_quotas.iter().filter(|&kind| then.quota(kind) > 0));
+            updated.soft_quotas =
+                SoftQuotas::from_kinds(current.soft_quotas.iter().filter(|&kind| updated.quota(kind) > 0));
         }
-        if then.rps == 0 && then.rpm == 0 && self.get("burst_requests").is_none() {
-            then.burst_requests = 0;
+        if updated.rps == 0 && updated.rpm == 0 && self.get("burst_requests").is_none() {
+            updated.burst_requests = 0;
         }
-        if then.tpm == 0 && self.get("burst_tokens").is_none() {
-            then.burst_tokens = 0;
+        if updated.tpm == 0 && self.get("burst_tokens").is_none() {
+            updated.burst_tokens = 0;
         }
-        then
+        updated
     }
 }
 

@@ -38,38 +38,34 @@ impl<Q, A> fmt::Debug for QueryBatcher<Q, A> {
 }
 
 impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
-    /// Submits one query and waits for its response. `ask` runs a whole batch and returns the responses in order. A
-    /// running batch continues even if its waiters are canceled.
+    /// Submits one query and waits for its response. `run_batch` runs a whole batch and returns the responses in order.
+    /// A running batch continues even if its waiters are canceled.
     pub(super) async fn submit<F>(
         self: &Arc<Self>,
-        question: Q,
-        ask: impl Fn(Vec<Q>) -> F + Send + 'static,
+        query: Q,
+        run_batch: impl Fn(Vec<Q>) -> F + Send + 'static,
     ) -> Result<A, StoreDown>
     where
         F: Future<Output = Result<Vec<A>, StoreDown>> + Send + 'static,
     {
-        let (answerer, answer) = oneshot::channel();
-        if let Some(mut turn) = self.add(question, answerer) {
+        let (sender, response) = oneshot::channel();
+        if let Some(mut permit) = self.add(query, sender) {
             tokio::spawn(async move {
-                while let Some((questions, tellers)) = turn.next() {
-                    match ask(questions).await {
-                        Ok(answers) => send_each(tellers, answers.into_iter().map(Ok)),
-                        Err(down) => send_each(tellers, std::iter::repeat_with(|| Err(down))),
+                while let Some((queries, senders)) = permit.next() {
+                    match run_batch(queries).await {
+                        Ok(responses) => send_each(senders, responses.into_iter().map(Ok)),
+                        Err(down) => send_each(senders, std::iter::repeat_with(|| Err(down))),
                     }
                 }
             });
         }
-        answer.await.unwrap_or(Err(StoreDown { was_asked: true }))
+        response.await.unwrap_or(Err(StoreDown { was_asked: true }))
     }
 
     /// Enqueues a query. Returns a permit to run batches if one is available.
-    fn add(
-        self: &Arc<Self>,
-        question: Q,
-        answerer: oneshot::Sender<Result<A, StoreDown>>,
-    ) -> Option<BatchPermit<Q, A>> {
+    fn add(self: &Arc<Self>, query: Q, sender: oneshot::Sender<Result<A, StoreDown>>) -> Option<BatchPermit<Q, A>> {
         let mut state = self.state.lock();
-        state.waiting.push_back((question, answerer));
+        state.waiting.push_back((query, sender));
         let is_free = state.running < KEY_QUERIES_MAX;
         state.running += usize::from(is_free);
         is_free.then(|| BatchPermit { batches: Arc::clone(self), is_over: false })
@@ -77,8 +73,8 @@ impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
 }
 
 /// Sends each response to its waiter, ignoring waiters that have been canceled.
-fn send_each<A>(tellers: Vec<oneshot::Sender<A>>, answers: impl Iterator<Item = A>) {
-    tellers.into_iter().zip(answers).for_each(|(answerer, answer)| _ = answerer.send(answer));
+fn send_each<A>(senders: Vec<oneshot::Sender<A>>, responses: impl Iterator<Item = A>) {
+    senders.into_iter().zip(responses).for_each(|(sender, response)| _ = sender.send(response));
 }
 
 /// A permit to run batches, one after another.
@@ -96,7 +92,7 @@ impl<Q, A> BatchPermit<Q, A> {
     fn next(&mut self) -> Option<Batch<Q, A>> {
         let mut state = self.batches.state.lock();
         // Skip the queries whose waiters have been canceled.
-        state.waiting.retain(|(_, answerer)| !answerer.is_closed());
+        state.waiting.retain(|(_, sender)| !sender.is_closed());
         let count = state.waiting.len().min(BATCH_MAX);
         if count == 0 {
             state.running -= 1;

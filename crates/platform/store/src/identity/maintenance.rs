@@ -89,17 +89,17 @@ impl Probe for RedisProbe<'_> {
 type SnapshotWatermarks = [Option<u64>; 2];
 
 /// Starts refreshing the snapshot. The interval has jitter, so that nodes do not all read the keys at the same time.
-pub(super) fn start_snapshots(jobs: &Jobs, layers: Arc<Layers>, every: Duration) {
+pub(super) fn start_snapshots(jobs: &Jobs, layers: Arc<Layers>, interval: Duration) {
     jobs.supervise(Job::new("key-snapshot").needs_database(), layers, move |layers, reporter| {
         Box::pin(async move {
-            let mut covered = SnapshotWatermarks::default();
+            let mut watermarks = SnapshotWatermarks::default();
             loop {
-                let mut pause = RETRY_DELAY.min(every);
+                let mut pause = RETRY_DELAY.min(interval);
                 if reporter.may_run() {
-                    let refreshed = refresh(layers, &mut covered).await;
+                    let refreshed = refresh(layers, &mut watermarks).await;
                     reporter.report(&refreshed);
                     if refreshed.is_ok() {
-                        pause = jittered(every);
+                        pause = jittered(interval);
                     }
                 }
                 tokio::time::sleep(pause).await;
@@ -108,14 +108,14 @@ pub(super) fn start_snapshots(jobs: &Jobs, layers: Arc<Layers>, every: Duration)
     });
 }
 
-async fn refresh(layers: &Layers, covered: &mut SnapshotWatermarks) -> Result<(), SnapshotError> {
+async fn refresh(layers: &Layers, watermarks: &mut SnapshotWatermarks) -> Result<(), SnapshotError> {
     let Some(path) = layers.snapshot_path.clone() else { return Ok(()) };
-    let taken = wall_us();
+    let taken_wall_us = wall_us();
     let last_change = Some(layers.durable.last_change().await?);
     // A change is numbered before it commits, so one snapshot can miss it. The next snapshot, minutes later, includes
     // it.
-    if *covered == [last_change; 2] {
-        layers.snapshot().confirm(taken);
+    if *watermarks == [last_change; 2] {
+        layers.snapshot().confirm(taken_wall_us);
         return Ok(());
     }
     let mut builder = Builder::default();
@@ -126,18 +126,18 @@ async fn refresh(layers: &Layers, covered: &mut SnapshotWatermarks) -> Result<()
         after = Some(*last);
         for (hash, record, previous) in page {
             layers.names.remember(&record);
-            if let Some((previous, until)) = previous.filter(|(_, until)| *until > taken) {
+            if let Some((previous, until)) = previous.filter(|(_, until)| *until > taken_wall_us) {
                 let ends = record.expires_at.map_or(until, |at| at.min(until));
                 builder.add(&previous, &Record { expires_at: Some(ends), ..record.clone() });
             }
             builder.add(&hash, &record);
         }
     }
-    let snapshot = tokio::task::spawn_blocking(move || builder.write(&path, taken));
+    let snapshot = tokio::task::spawn_blocking(move || builder.write(&path, taken_wall_us));
     let snapshot = snapshot.await.map_err(std::io::Error::other)??;
     layers.counts.snapshot_refreshes.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(keys = snapshot.len(), "refreshed the API key snapshot");
     *layers.snapshot.write() = Arc::new(snapshot);
-    *covered = [covered[1], last_change];
+    *watermarks = [watermarks[1], last_change];
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Authenticates API keys by resolving the presented string to a [`Caller`]. This is the first step of the request
 //! path.
 //!
-//! This module only carries limits. The ledger tracks usage against them. A lookup checks the in-memory cache first,
+//! This module only loads limits. The ledger tracks usage against them. A lookup checks the in-memory cache first,
 //! then the [`layers`] behind it.
 
 mod access;
@@ -264,9 +264,9 @@ impl Identity {
     }
 
     /// Attaches the ledger, whose revocations and limits take precedence over every store from now on.
-    pub fn attach(&self, verdicts: Arc<dyn LedgerView>) {
+    pub fn attach(&self, ledger: Arc<dyn LedgerView>) {
         // Attaching a second ledger would be a wiring mistake, so the first ledger is kept.
-        let _ = self.inner.layers.verdicts.set(verdicts);
+        let _ = self.inner.layers.verdicts.set(ledger);
         self.drop_revoked();
     }
 
@@ -302,7 +302,7 @@ impl Identity {
             Some(hash) => hash,
             None if federated::is_token(presented) => match self.inner.tokens.key_hash(presented)? {
                 Ok(key) => key,
-                Err(why) => return Some(Err(why)),
+                Err(error) => return Some(Err(error)),
             },
             None => return Some(Err(LookupError::Unknown)),
         };
@@ -330,8 +330,8 @@ impl Identity {
     /// # Errors
     /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup_hash(&self, hash: KeyHash) -> Lookup {
-        if let Some(answer) = self.lookup_in_memory(&hash) {
-            return answer;
+        if let Some(result) = self.lookup_in_memory(&hash) {
+            return result;
         }
         self.lookup_uncached(hash).await
     }
@@ -341,16 +341,16 @@ impl Identity {
         Box::pin(async move {
             LookupCounts::add(&self.counts().lru_miss);
             let Inner { cache, layers, .. } = &*self.inner;
-            let began_us = base::clock::boot_us();
+            let started_us = base::clock::boot_us();
             let flight = cache.join(hash);
-            let answer = tokio::select! {
+            let result = tokio::select! {
                 biased;
-                answer = flight.run_or_wait(self.query_stores(hash)) => Some(answer),
+                result = flight.run_or_wait(self.query_stores(hash)) => Some(result),
                 () = breaker::sleep_in_steps(self.allow_for_distance(LOOKUP_TIMEOUT), LOOKUP_STEPS) => None,
             };
-            let waited_us = base::clock::boot_us().saturating_sub(began_us);
+            let waited_us = base::clock::boot_us().saturating_sub(started_us);
             layers.counts.waited_us_max.fetch_max(waited_us, Ordering::Relaxed);
-            answer.unwrap_or_else(|| layers.lookup_offline(&hash, cache, cache.epoch()).and_then(cache::check_expiry))
+            result.unwrap_or_else(|| layers.lookup_offline(&hash, cache, cache.epoch()).and_then(cache::check_expiry))
         })
     }
 
@@ -465,9 +465,9 @@ impl Identity {
     }
 
     fn lookup_in_memory(&self, hash: &KeyHash) -> Option<Lookup> {
-        let answer = self.inner.cache.get(hash)?;
+        let result = self.inner.cache.get(hash)?;
         LookupCounts::add(&self.counts().lru_hit);
-        Some(answer)
+        Some(result)
     }
 
     /// Queries the stores and caches the result. Repeats the query a limited number of times if a key was invalidated
@@ -476,10 +476,10 @@ impl Identity {
         let cache = &self.inner.cache;
         let layers = &self.inner.layers;
         for _ in 1..REQUERIES_MAX {
-            let since = cache.epoch();
-            let LayerResult { lookup, promote, is_unconfirmed } = layers.lookup(&hash, cache, since).await;
-            let believed = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
-            if cache.insert(hash, since, &lookup, if is_unconfirmed { STALE_TTL_US } else { believed }) {
+            let epoch = cache.epoch();
+            let LayerResult { lookup, promote, is_unconfirmed } = layers.lookup(&hash, cache, epoch).await;
+            let ttl = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
+            if cache.insert(hash, epoch, &lookup, if is_unconfirmed { STALE_TTL_US } else { ttl }) {
                 if let Some(record) = promote {
                     let layers = Arc::clone(layers);
                     tokio::spawn(async move { layers.cache_in_redis(hash, record).await });
@@ -487,15 +487,15 @@ impl Identity {
                 return lookup.and_then(cache::check_expiry);
             }
         }
-        let since = cache.epoch();
-        layers.lookup(&hash, cache, since).await.lookup.and_then(cache::check_expiry)
+        let epoch = cache.epoch();
+        layers.lookup(&hash, cache, epoch).await.lookup.and_then(cache::check_expiry)
     }
 }
 
 /// Derives an ID for a key or an address that is not in any store.
-fn derived_id(kind: &[u8], of: &[u8]) -> [u8; 16] {
+fn derived_id(kind: &[u8], input: &[u8]) -> [u8; 16] {
     let digest =
-        Sha256::new().chain_update(b"unchecked ").chain_update(kind).chain_update([0]).chain_update(of).finalize();
+        Sha256::new().chain_update(b"unchecked ").chain_update(kind).chain_update([0]).chain_update(input).finalize();
     let mut id = [0; 16];
     id.copy_from_slice(&digest[..16]);
     id

@@ -70,19 +70,19 @@ pub(super) fn set(
     all: &mut Vec<ModelQuotas>,
     owner: Scope,
     models: &[String],
-    asked: &LimitsChange,
+    update: &LimitsChange,
     now_wall_us: u64,
 ) -> Result<[Limits; 2], StoreError> {
     let models = normalize(models);
     check_models(&models)?;
-    if asked.time_zone.is_some() {
+    if update.time_zone.is_some() {
         return Err(StoreError::invalid(
             "time_zone",
             "A time zone cannot be set for specific models. Set it on the key, user or team instead.",
         ));
     }
     let old = all.iter().position(|group| group.models == models).map(|at| all.remove(at)).unwrap_or_default();
-    let limits = asked.apply_to(old.limits());
+    let limits = update.apply_to(old.limits());
     limits.check()?;
     let quotas = QuotaKind::ALL.into_iter().filter(|kind| limits.quota(*kind) > 0).map(|kind| {
         let since = old.counted_since(kind).unwrap_or(now_wall_us);

@@ -7,11 +7,11 @@ const NANO_DIGITS: usize = 9;
 /// Parses a dollar amount exactly into nano-USD. Returns `None` if the text is not an amount above 0 or has more than
 /// nine decimal places.
 pub fn nano_usd(text: &str) -> Option<u64> {
-    let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-    if part.len() > NANO_DIGITS || !(whole.to_owned() + part).bytes().all(|byte| byte.is_ascii_digit()) {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if fraction.len() > NANO_DIGITS || !(whole.to_owned() + fraction).bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    format!("{whole}{part:0<NANO_DIGITS$}").parse().ok().filter(|nano| *nano > 0)
+    format!("{whole}{fraction:0<NANO_DIGITS$}").parse().ok().filter(|nano| *nano > 0)
 }
 
 /// An amount in nano-USD that is displayed in dollars without trailing zeros, e.g. `0.0006`.

@@ -43,14 +43,14 @@ pub struct MemberKeysChange {
 }
 
 impl MemberKeysChange {
-    /// Returns the settings that result from applying this update to `now`.
+    /// Returns the settings that result from applying this update to `current`.
     #[must_use]
-    pub fn apply_to(&self, now: MemberKeys) -> MemberKeys {
+    pub fn apply_to(&self, current: MemberKeys) -> MemberKeys {
         MemberKeys {
-            profile: self.profile.clone().unwrap_or(now.profile),
-            models: self.models.clone().unwrap_or(now.models),
-            priority: self.priority.unwrap_or(now.priority),
-            most: self.most.unwrap_or(now.most),
+            profile: self.profile.clone().unwrap_or(current.profile),
+            models: self.models.clone().unwrap_or(current.models),
+            priority: self.priority.unwrap_or(current.priority),
+            most: self.most.unwrap_or(current.most),
         }
     }
 }
@@ -238,20 +238,20 @@ impl Owner {
 }
 
 impl OwnerChange {
-    pub(super) fn apply_to(&self, now: NewOwner, wall_us: u64) -> NewOwner {
+    pub(super) fn apply_to(&self, current: NewOwner, wall_us: u64) -> NewOwner {
         NewOwner {
-            kind: now.kind,
-            name: self.name.clone().unwrap_or(now.name),
-            email: self.email.clone().unwrap_or(now.email),
-            role: self.role.unwrap_or(now.role),
-            team: self.team.unwrap_or(now.team),
-            limits: self.limits.apply_to(now.limits),
-            tag: self.tag.clone().unwrap_or(now.tag),
-            profile: self.profile.clone().unwrap_or(now.profile),
-            suspended_at: suspension_time(self.suspended, now.suspended_at, wall_us),
-            members: self.members.apply_to(now.members),
-            regions: self.regions.clone().unwrap_or(now.regions),
-            allowed_ips: self.allowed_ips.clone().unwrap_or(now.allowed_ips),
+            kind: current.kind,
+            name: self.name.clone().unwrap_or(current.name),
+            email: self.email.clone().unwrap_or(current.email),
+            role: self.role.unwrap_or(current.role),
+            team: self.team.unwrap_or(current.team),
+            limits: self.limits.apply_to(current.limits),
+            tag: self.tag.clone().unwrap_or(current.tag),
+            profile: self.profile.clone().unwrap_or(current.profile),
+            suspended_at: suspension_time(self.suspended, current.suspended_at, wall_us),
+            members: self.members.apply_to(current.members),
+            regions: self.regions.clone().unwrap_or(current.regions),
+            allowed_ips: self.allowed_ips.clone().unwrap_or(current.allowed_ips),
         }
     }
 
@@ -289,8 +289,8 @@ impl OwnerRef {
 
 fn normalize_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
     let regions: Vec<String> = regions.iter().map(|region| region.trim().to_ascii_lowercase()).collect();
-    let is_one = |region: &String| is_host_label(region) && region.len() <= REGIONS_MAX && region != "global";
-    match regions.len() <= REGIONS_MAX && regions.iter().all(is_one) {
+    let is_valid_region = |region: &String| is_host_label(region) && region.len() <= REGIONS_MAX && region != "global";
+    match regions.len() <= REGIONS_MAX && regions.iter().all(is_valid_region) {
         true => Ok(regions),
         false => Err(StoreError::invalid(
             "regions",
@@ -300,10 +300,10 @@ fn normalize_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
 }
 
 fn normalize_email(email: &str) -> Result<String, StoreError> {
-    let whole = email.chars().count() <= EMAIL_CHARS_MAX
+    let is_valid = email.chars().count() <= EMAIL_CHARS_MAX
         && !email.chars().any(|c| c.is_whitespace() || c.is_control() || ",;:<>()[]\\\"'".contains(c));
     match email.split_once('@') {
-        Some((local, domain)) if whole && !local.is_empty() && is_domain(domain) => Ok(email.to_lowercase()),
+        Some((local, domain)) if is_valid && !local.is_empty() && is_domain(domain) => Ok(email.to_lowercase()),
         _ => Err(StoreError::invalid("email", "The email address is invalid. Use the format name@example.com.")),
     }
 }

@@ -128,7 +128,7 @@ impl Identity {
     pub async fn caller_for_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
         let record = caller.details.record.as_deref();
         let name = name.trim();
-        let Some((record, people)) = record.and_then(|record| Some((record, record.people.as_ref()?))) else {
+        let Some((record, end_users)) = record.and_then(|record| Some((record, record.people.as_ref()?))) else {
             return Ok(caller.clone());
         };
         if name.is_empty() {
@@ -147,7 +147,7 @@ impl Identity {
             Some(payer) => payer.limits.clone(),
             // Without the database, count usage under the same ID with the limits for new end users. Any version in the
             // ledger takes precedence over these limits.
-            None => OwnerLimits { id: scope.id, limits: people.limits, ..OwnerLimits::default() },
+            None => OwnerLimits { id: scope.id, limits: end_users.limits, ..OwnerLimits::default() },
         };
         let record = Record { user: Some(user), ..record.clone() };
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::PersonRefused)
@@ -166,8 +166,8 @@ impl Identity {
         }
         // The cache key includes the versions, so that membership is checked again after the user leaves a team.
         let hash = KeyHash::from_secret(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
-        let asked = self.store().billing_team(record.id, user, team.trim());
-        let found = self.payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, asked).await;
+        let query = self.store().billing_team(record.id, user, team.trim());
+        let found = self.payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, query).await;
         let payer = match found.payer {
             Some(payer) if Some(payer.limits.id) == caller.team => return Ok(caller.clone()),
             Some(payer) if !payer.is_refused => payer,
@@ -189,27 +189,27 @@ impl Identity {
     /// the database and falls back to the cache if the query fails.
     async fn payer(
         &self,
-        place: [u8; 16],
+        cache_key: [u8; 16],
         kind: ScopeKind,
-        ask: impl Future<Output = Result<Option<Owner>, StoreError>> + Send,
+        query: impl Future<Output = Result<Option<Owner>, StoreError>> + Send,
     ) -> CachedPayer {
         let layers = &self.inner.layers;
         let payers = &self.inner.payers;
         let is_changed = |payer: &Arc<Payer>| {
             let scope = Scope { kind, id: payer.limits.id };
             let version = payer.limits.version;
-            let newer = layers.verdicts.get().and_then(|verdicts| verdicts.newer_limits(scope, version));
+            let newer = layers.verdicts.get().and_then(|ledger| ledger.newer_limits(scope, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
-        let known = payers.0.lock().get(&place).cloned();
+        let known = payers.0.lock().get(&cache_key).cloned();
         if let Some(known) = &known
             && boot_us() < known.fresh_until_boot_us
             && (known.is_guess || !known.payer.as_ref().is_some_and(is_changed))
         {
             return known.clone();
         }
-        let within = self.allow_for_distance(QUERY_TIMEOUT);
-        let (payer, is_guess) = match tokio::time::timeout(within, Box::pin(self.read(ask))).await {
+        let timeout = self.allow_for_distance(QUERY_TIMEOUT);
+        let (payer, is_unconfirmed) = match tokio::time::timeout(timeout, Box::pin(self.read(query))).await {
             Ok(Ok(owner)) => (owner.map(|owner| Arc::new(Payer::from(owner))), false),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "using the cached user and team for a request");
@@ -217,10 +217,11 @@ impl Identity {
             }
             Err(_) => (known.and_then(|known| known.payer), true),
         };
-        let believed_us = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
-        let fresh_us = if is_guess || payer.is_none() { NEGATIVE_TTL_US } else { believed_us };
-        let found = CachedPayer { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess };
-        payers.0.lock().put(place, found.clone());
+        let ttl_us = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
+        let fresh_us = if is_unconfirmed || payer.is_none() { NEGATIVE_TTL_US } else { ttl_us };
+        let found =
+            CachedPayer { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess: is_unconfirmed };
+        payers.0.lock().put(cache_key, found.clone());
         found
     }
 }

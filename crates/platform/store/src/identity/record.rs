@@ -209,9 +209,9 @@ impl Record {
             }
         }
         out.push(u8::from(self.people.is_some()));
-        if let Some(people) = &self.people {
-            put_text(&mut out, &people.by);
-            put_limits(&mut out, 0, &people.limits);
+        if let Some(end_users) = &self.people {
+            put_text(&mut out, &end_users.by);
+            put_limits(&mut out, 0, &end_users.limits);
         }
         out
     }
@@ -233,8 +233,8 @@ impl Record {
     /// Decodes a record. Returns `None` if the bytes belong to another key, have an unsupported version or are corrupt.
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
         let mut fields = FieldReader(bytes);
-        let form = fields.byte()?;
-        if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&form) || KeyHash(fields.array()?) != *hash {
+        let format_version = fields.byte()?;
+        if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&format_version) || KeyHash(fields.array()?) != *hash {
             return None;
         }
         let id = fields.array()?;
@@ -271,10 +271,10 @@ impl Record {
             people: None,
             allowed_ips: Vec::new(),
         };
-        if form >= VERSION_EXTENDED {
+        if format_version >= VERSION_EXTENDED {
             record.decode_extended(&mut fields)?;
         }
-        if form >= VERSION_WITH_IPS {
+        if format_version >= VERSION_WITH_IPS {
             record.allowed_ips = fields.allow_lists()?;
             let team_lists = fields.allow_lists()?;
             if let Some(team) = &mut record.team {
@@ -300,7 +300,7 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 fn put_limits(out: &mut Vec<u8>, version: u64, limits: &Limits) {
     put_varint(out, version);
-    let set = limits.values().iter().enumerate().fold(0, |set, (place, value)| set | u64::from(*value > 0) << place);
+    let set = limits.values().iter().enumerate().fold(0, |set, (index, value)| set | u64::from(*value > 0) << index);
     put_varint(out, set | u64::from(!limits.time_zone.is_none()) << ZONE_INDEX);
     limits.values().into_iter().filter(|value| *value > 0).for_each(|value| put_varint(out, value));
     limits.time_zone.name().into_iter().for_each(|name| put_text(out, name));
@@ -348,8 +348,8 @@ impl FieldReader<'_> {
         let version = self.varint()?;
         let set = self.varint()?;
         let mut values = [0; VALUE_COUNT];
-        for (place, value) in values.iter_mut().enumerate() {
-            if set & (1 << place) != 0 {
+        for (index, value) in values.iter_mut().enumerate() {
+            if set & (1 << index) != 0 {
                 *value = self.varint()?;
             }
         }

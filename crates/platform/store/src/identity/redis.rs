@@ -75,8 +75,8 @@ impl Redis {
     pub(super) async fn ping(&self) -> RedisResult<()> {
         let mut connection = self.connection().await?;
         cmd("PING").query_async::<()>(&mut connection).await?;
-        let again = take(&mut *self.unanswered.lock());
-        self.fetch(&connection, &again).await.map(drop)
+        let retries = take(&mut *self.unanswered.lock());
+        self.fetch(&connection, &retries).await.map(drop)
     }
 
     async fn connect(&self) -> RedisResult<Connection> {
@@ -120,24 +120,24 @@ impl Redis {
 
     async fn fetch(&self, connection: &Connection, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
         let parts = hashes.chunks(connection.keys_per_command()).map(async |hashes| {
-            let question = LookupGuard { redis: self, hash: Some(hashes[0]) };
+            let guard = LookupGuard { redis: self, hash: Some(hashes[0]) };
             let mut get = cmd("MGET");
             hashes.iter().for_each(|hash| _ = get.arg(redis_key(hash)));
             let found: Vec<Option<Vec<u8>>> = get.query_async(&mut connection.clone()).await?;
-            question.end();
+            guard.end();
             let records = hashes.iter().zip(found).map(|(hash, bytes)| Record::decode(hash, &bytes?));
             RedisResult::Ok(records.collect::<Vec<_>>())
         });
         Ok(try_join_all(parts).await?.concat())
     }
 
-    pub(super) async fn put(&self, kept: &[CachedRecord]) -> RedisResult<()> {
+    pub(super) async fn put(&self, records_to_put: &[CachedRecord]) -> RedisResult<()> {
         let connection = self.connection().await?;
-        let parts = kept.chunks(connection.keys_per_command()).map(async |kept| {
+        let parts = records_to_put.chunks(connection.keys_per_command()).map(async |records_to_put| {
             let mut all = redis::pipe();
-            for CachedRecord { hash, record, keep } in kept {
-                let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX).max(1);
-                all.cmd("SET").arg(redis_key(hash)).arg(record.encode(hash)).arg("PX").arg(keep_ms).ignore();
+            for CachedRecord { hash, record, keep } in records_to_put {
+                let ttl_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX).max(1);
+                all.cmd("SET").arg(redis_key(hash)).arg(record.encode(hash)).arg("PX").arg(ttl_ms).ignore();
             }
             all.query_async::<()>(&mut connection.clone()).await
         });

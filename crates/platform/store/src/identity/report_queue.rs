@@ -79,18 +79,18 @@ impl ReportQueue {
     pub(super) async fn acquire(self: &Arc<Self>, size: ReportSize) -> Result<ReportPermit, StoreError> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waits = WaitGuard(&self.waiting);
-        let turn = async {
+        let acquiring = async {
             let sum = if size == ReportSize::Sum { Some(permit(&self.sums).await) } else { None };
             let permits = (sum, permit(&self.running).await);
             ReportPermit { reports: Arc::clone(self), size, began_us: boot_us(), _permits: permits }
         };
         if size == ReportSize::NextPage {
-            return Ok(turn.await);
+            return Ok(acquiring.await);
         }
         if before >= WAITING_MAX {
             return Err(self.busy_error());
         }
-        tokio::time::timeout(self.wait_max, turn).await.map_err(|_| self.busy_error())
+        tokio::time::timeout(self.wait_max, acquiring).await.map_err(|_| self.busy_error())
     }
 
     /// Returns a `Busy` error with a retry delay estimated from the duration of recent aggregations.
@@ -103,8 +103,8 @@ impl ReportQueue {
     }
 }
 
-async fn permit(of: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    Arc::clone(of).acquire_owned().await.expect("it is never closed")
+async fn permit(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    Arc::clone(semaphore).acquire_owned().await.expect("it is never closed")
 }
 
 impl Drop for WaitGuard<'_> {

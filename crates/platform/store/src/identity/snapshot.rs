@@ -62,17 +62,17 @@ impl Snapshot {
 
     /// Returns the record of the key with this hash.
     pub(super) fn find(&self, hash: &KeyHash) -> Option<Record> {
-        let place = self.offsets.binary_search_by(|&at| self.hash(at).cmp(&hash.0[..])).ok()?;
-        Record::decode(hash, self.record(self.offsets[place]))
+        let index = self.offsets.binary_search_by(|&at| self.hash(at).cmp(&hash.0[..])).ok()?;
+        Record::decode(hash, self.record(self.offsets[index]))
     }
 
-    /// Scans all records and returns the first key that satisfies `is_it`.
-    pub(super) fn search(&self, is_it: impl Fn(&Record) -> bool) -> Option<(KeyHash, Record)> {
+    /// Scans all records and returns the first key that satisfies `predicate`.
+    pub(super) fn search(&self, predicate: impl Fn(&Record) -> bool) -> Option<(KeyHash, Record)> {
         let read = |&at: &u32| {
             let hash = KeyHash(*self.hash(at).first_chunk()?);
             Some((hash, Record::decode(&hash, self.record(at))?))
         };
-        self.offsets.iter().filter_map(read).find(|(_, record)| is_it(record))
+        self.offsets.iter().filter_map(read).find(|(_, record)| predicate(record))
     }
 
     /// Returns the number of keys in the snapshot.

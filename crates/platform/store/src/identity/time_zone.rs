@@ -33,13 +33,13 @@ impl ZoneName {
             return Ok(Self::default());
         }
         let known = NAMES.get(&name.to_lowercase()).copied();
-        let wrong = || {
+        let unknown_zone = || {
             StoreError::invalid(
                 "time_zone",
                 format!("Unknown time zone \"{name}\". Use an IANA name, e.g. Europe/Berlin."),
             )
         };
-        known.map(|name| Self(Some(name))).ok_or_else(wrong)
+        known.map(|name| Self(Some(name))).ok_or_else(unknown_zone)
     }
 
     /// Returns the time zone's name.

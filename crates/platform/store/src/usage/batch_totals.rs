@@ -72,13 +72,13 @@ impl<'a> BatchTotals<'a> {
     }
 
     /// Adds these amounts to the totals in the database.
-    pub(super) async fn add(&self, change: &mut DbTransaction) -> Result<(), sqlx::Error> {
+    pub(super) async fn add(&self, tx: &mut DbTransaction) -> Result<(), sqlx::Error> {
         let sums: Vec<_> = self.0.iter().collect();
         let mut rest = &sums[..];
         while !rest.is_empty() {
             // Powers of two keep the number of prepared statements small.
             let (now, later) = rest.split_at((1 << rest.len().ilog2()).min(STATEMENT_MAX));
-            change.run(add_totals_query(now)).await?;
+            tx.run(add_totals_query(now)).await?;
             rest = later;
         }
         Ok(())
@@ -89,9 +89,15 @@ fn add_totals_query(sums: &[(&GroupKey<'_>, &Sum)]) -> Query {
     let row = format!("({})", vec!["?"; COLUMNS.split(", ").count()].join(", "));
     let values = vec![row; sums.len()].join(", ");
     let query = dynamic_sql(format!("INSERT INTO usage_added ({COLUMNS}) VALUES {values}"));
-    sums.iter().fold(query, |query, (of, sum)| {
-        let query = query.bind(of.quarter).bind(of.day).bind(of.session).bind(of.key).bind(of.user).bind(of.team);
-        let query = query.bind(of.model).bind(of.provider).bind(of.tag);
+    sums.iter().fold(query, |query, (group, sum)| {
+        let query = query
+            .bind(group.quarter)
+            .bind(group.day)
+            .bind(group.session)
+            .bind(group.key)
+            .bind(group.user)
+            .bind(group.team);
+        let query = query.bind(group.model).bind(group.provider).bind(group.tag);
         query.bind_all(sum.iter().map(|&value| value.into()))
     })
 }

@@ -64,16 +64,16 @@ pub struct BillingDetails {
 }
 
 impl BillingDetails {
-    /// Records an attempt's usage. `is_dealt` means that the attempt has a marketplace price.
-    pub fn from_usage(usage: &Usage, terms: BillingTerms, is_dealt: bool) -> Self {
+    /// Records an attempt's usage. `is_marketplace` means that the attempt has a marketplace price.
+    pub fn from_usage(usage: &Usage, terms: BillingTerms, is_marketplace: bool) -> Self {
         let [percent, percent_1h] = if usage.cache_written > 0 { terms.cache_write_percent } else { [0; 2] };
         let [cached, written, written_1h, percent, percent_1h] =
             [usage.cached, usage.cache_written, usage.cache_written_long, percent, percent_1h]
                 .map(|n| u32::try_from(n).unwrap_or(u32::MAX));
         let HostedCalls { web_searches, file_searches, code_runs, maps_searches, .. } = usage.hosted;
         let mut media = [usage.audio, usage.image, usage.video];
-        let own = &mut media[own_media(terms.kind)];
-        let [media_read, media_written] = [&mut own.input, &mut own.output].map(std::mem::take);
+        let primary_media = &mut media[own_media(terms.kind)];
+        let [media_read, media_written] = [&mut primary_media.input, &mut primary_media.output].map(std::mem::take);
         let Units { images, milliseconds, characters, pages, requests } = usage.units;
         let class = CLASSES.iter().position(|(class, _)| *class == usage.billed_as).unwrap_or(0) as u32;
         let numbers = [
@@ -86,7 +86,7 @@ impl BillingDetails {
             file_searches,
             code_runs,
             usage.in_region.into(),
-            is_dealt.into(),
+            is_marketplace.into(),
             media_read,
             media_written,
             images,
@@ -171,7 +171,7 @@ impl BillingDetails {
             file_searches,
             code_runs,
             in_region,
-            dealt,
+            marketplace,
             media_read,
             media_written,
             images,
@@ -190,8 +190,8 @@ impl BillingDetails {
             cached,
             output,
         });
-        let own = &mut media[own_media(self.kind())];
-        (own.input, own.output) = (media_read, media_written);
+        let primary_media = &mut media[own_media(self.kind())];
+        (primary_media.input, primary_media.output) = (media_read, media_written);
         let [audio, image, video] = media;
         let usage = Usage {
             prompt,
@@ -218,7 +218,7 @@ impl BillingDetails {
         };
         let cache_write_percent = [percent.into(), percent_1h.into()];
         let terms = BillingTerms { cache_write_percent, kind: self.kind(), is_conservative: count("conservative") > 0 };
-        (dealt == 0 && self.values("served_by").next().is_none()).then_some((usage, terms))
+        (marketplace == 0 && self.values("served_by").next().is_none()).then_some((usage, terms))
     }
 
     /// Formats the details for the `billed` column.

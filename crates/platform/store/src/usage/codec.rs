@@ -175,8 +175,8 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
 
 /// Encodes billing details. The second group of numbers is omitted if it is all zero and no words follow.
 fn put_billed(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingDetails) {
-    for (nth, places) in JOURNAL_ORDER.into_iter().enumerate() {
-        let numbers = places.iter().map(|place| numbers[*place]);
+    for (nth, indexes) in JOURNAL_ORDER.into_iter().enumerate() {
+        let numbers = indexes.iter().map(|index| numbers[*index]);
         let set = numbers.clone().enumerate().fold(0u16, |set, (bit, number)| set | u16::from(number > 0) << bit);
         if nth == 0 || set != 0 || !words.is_empty() {
             buffer.extend_from_slice(&set.to_le_bytes());
@@ -374,10 +374,10 @@ impl<'a> RecordReader<'a> {
 
     fn billing_details(&mut self) -> Option<BillingDetails> {
         let mut billed = BillingDetails::default();
-        for places in JOURNAL_ORDER {
+        for indexes in JOURNAL_ORDER {
             let set = if self.rest.is_empty() { 0 } else { self.u16()? };
-            for (_, place) in places.iter().enumerate().filter(|(bit, _)| set & 1 << bit != 0) {
-                billed.numbers[*place] = self.u32()?;
+            for (_, index) in indexes.iter().enumerate().filter(|(bit, _)| set & 1 << bit != 0) {
+                billed.numbers[*index] = self.u32()?;
             }
         }
         if self.version >= 9 {

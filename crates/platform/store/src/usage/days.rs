@@ -34,16 +34,16 @@ impl Days {
         let mut before = first;
         while before < last {
             let next = (before + QUARTERS_PER_DAY).min(last);
-            let was = ahead_at(before);
-            let is = ahead_at(next);
-            if was != is {
+            let earlier_offset = ahead_at(before);
+            let later_offset = ahead_at(next);
+            if earlier_offset != later_offset {
                 let mut low = before;
                 let mut high = next;
                 while high - low > 1 {
                     let middle = low.midpoint(high);
-                    if ahead_at(middle) == was { low = middle } else { high = middle }
+                    if ahead_at(middle) == earlier_offset { low = middle } else { high = middle }
                 }
-                ahead.push((high, is));
+                ahead.push((high, later_offset));
             }
             before = next;
         }
@@ -62,13 +62,13 @@ impl Days {
         let last = ahead.next().map_or(0, |(_, ahead)| *ahead);
         // List the latest offset first, because `CASE` uses the first matching condition.
         let mut cases = String::new();
-        let mut is = last;
-        for (place, (_, was)) in self.ahead.iter().enumerate().rev().skip(1) {
-            let from = self.ahead[place + 1].0;
-            cases.push_str(&format!("WHEN {at} >= {from} THEN {is} "));
-            is = *was;
+        let mut later_offset = last;
+        for (index, (_, earlier_offset)) in self.ahead.iter().enumerate().rev().skip(1) {
+            let from = self.ahead[index + 1].0;
+            cases.push_str(&format!("WHEN {at} >= {from} THEN {later_offset} "));
+            later_offset = *earlier_offset;
         }
-        let ahead = if cases.is_empty() { last.to_string() } else { format!("CASE {cases}ELSE {is} END") };
+        let ahead = if cases.is_empty() { last.to_string() } else { format!("CASE {cases}ELSE {later_offset} END") };
         format!("CASE WHEN day > 0 THEN day ELSE ({at} + {ahead}) / {QUARTERS_PER_DAY} END")
     }
 

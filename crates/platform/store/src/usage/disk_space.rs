@@ -26,10 +26,10 @@ impl DiskSpaceCheck {
     pub(super) fn has_space(&self) -> bool {
         let mut last = self.last.lock();
         let now = boot_us();
-        if let Some((at, is_there)) = *last
+        if let Some((at, has_space)) = *last
             && now < at + CACHE_TTL_US
         {
-            return is_there;
+            return has_space;
         }
         let written = jobs::blocking::in_place(|| {
             let written = std::fs::write(&self.file, vec![0; PROBE_BYTES]);
@@ -37,7 +37,7 @@ impl DiskSpaceCheck {
             written
         });
         if let Err(error) = &written
-            && last.is_none_or(|(_, was_there)| was_there)
+            && last.is_none_or(|(_, had_space)| had_space)
         {
             tracing::error!(file = %self.file.display(), %error, "no disk space is left for the usage journal; all requests will be rejected");
         }

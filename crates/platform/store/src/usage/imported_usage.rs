@@ -51,13 +51,13 @@ pub async fn set_imported_days(
     // Session totals have no provider column, so one synthetic session represents all usage from this gateway.
     let digest = Sha256::new().chain_update(b"used elsewhere ").chain_update(from).finalize();
     let session = &digest[..16];
-    let mut change = database.begin().await?;
+    let mut tx = database.begin().await?;
     for table in ["usage_quarters", "usage_days"] {
         let text = format!("DELETE FROM {table} WHERE group_id IN (SELECT id FROM usage_groups WHERE provider = $1)");
-        change.run(crate::db::sql::dynamic_sql(text).bind(from)).await?;
+        tx.run(crate::db::sql::dynamic_sql(text).bind(from)).await?;
     }
-    change.run(sql("DELETE FROM usage_groups WHERE provider = $1").bind(from)).await?;
-    change.run(sql("DELETE FROM usage_sessions WHERE session_id = $1").bind(session)).await?;
+    tx.run(sql("DELETE FROM usage_groups WHERE provider = $1").bind(from)).await?;
+    tx.run(sql("DELETE FROM usage_sessions WHERE session_id = $1").bind(session)).await?;
     let mut last_days: HashMap<[u8; 16], u64> = HashMap::new();
     for one in days {
         let last = last_days.entry(one.key).or_default();
@@ -81,18 +81,18 @@ pub async fn set_imported_days(
                 .bind(from)
                 .bind(last / QUARTERS_PER_DAY)
                 .bind(last);
-                let row = change.fetch_optional(insert).await?.ok_or(sqlx::Error::RowNotFound)?;
+                let row = tx.fetch_optional(insert).await?.ok_or(sqlx::Error::RowNotFound)?;
                 *groups.entry(place).or_insert(row.unsigned("id")?)
             }
         };
-        add_to_totals(&mut change, one, noon(one.day), group, session).await?;
+        add_to_totals(&mut tx, one, noon(one.day), group, session).await?;
     }
-    change.commit().await
+    tx.commit().await
 }
 
 /// Adds one day of imported usage to the totals per quarter hour, day and session.
 async fn add_to_totals(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     usage: &ImportedDay,
     quarter: u64,
     group: u64,
@@ -130,7 +130,7 @@ async fn add_to_totals(
             "usage_quarters" => query.bind(quarter).bind(0u64).bind(group),
             _ => query.bind(quarter).bind(0u64).bind(session),
         };
-        change.run(query.bind_all(sums.map(Into::into))).await?;
+        tx.run(query.bind_all(sums.map(Into::into))).await?;
     }
     Ok(())
 }

@@ -105,8 +105,8 @@ impl Journal {
     pub fn open(dir: &Path, options: &JournalOptions) -> Result<Self, JournalError> {
         let failed = |source| JournalError::io(dir, source);
         fs::create_dir_all(dir).map_err(failed)?;
-        let in_use = File::create(dir.join("lock")).map_err(failed)?;
-        in_use.try_lock().map_err(|error| match error {
+        let lock_file = File::create(dir.join("lock")).map_err(failed)?;
+        lock_file.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => JournalError::Busy(dir.display().to_string()),
             TryLockError::Error(source) => failed(source),
         })?;
@@ -115,7 +115,7 @@ impl Journal {
             position::reset(dir).map_err(failed)?;
         }
         let id = JournalId::load_or_create(dir, options.node, scan.segments.is_empty()).map_err(failed)?;
-        let last_life = match scan.last_boot_id {
+        let previous_run = match scan.last_boot_id {
             None => PreviousRun::Unknown,
             Some(boot_id) if !boot_id.is_empty() && boot_id == options.boot_id => PreviousRun::SameBoot,
             Some(_) => PreviousRun::OtherBoot,
@@ -125,20 +125,30 @@ impl Journal {
             *old.entry(*segment).or_default() += 1;
         }
         let writer = Arc::new(Writer::new(dir, options, old)?);
-        let of_thread = Arc::clone(&writer);
-        let every = options.sync_every;
+        let thread_writer = Arc::clone(&writer);
+        let sync_interval = options.sync_every;
         let syncing = std::thread::Builder::new()
             .name("usage-sync".to_owned())
-            .spawn(move || of_thread.sync_in_groups(every))
+            .spawn(move || thread_writer.sync_in_groups(sync_interval))
             .map_err(failed)?;
-        let is_whole = last_life == PreviousRun::SameBoot && !scan.is_unsettled;
-        let left = Mutex::new(scan.open);
+        let is_complete = previous_run == PreviousRun::SameBoot && !scan.is_unsettled;
+        let unfinished = Mutex::new(scan.open);
         let syncing = Some(syncing);
-        let room = DiskSpaceCheck::new(dir);
+        let disk_space = DiskSpaceCheck::new(dir);
         let (implausible, _) = broadcast::channel(IMPLAUSIBLE_MAX);
         let written_off = AtomicU64::new(0);
-        let inner =
-            Inner { writer, syncing, last_life, is_whole, left, id, room, implausible, written_off, _in_use: in_use };
+        let inner = Inner {
+            writer,
+            syncing,
+            last_life: previous_run,
+            is_whole: is_complete,
+            left: unfinished,
+            id,
+            room: disk_space,
+            implausible,
+            written_off,
+            _in_use: lock_file,
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -168,12 +178,13 @@ impl Journal {
     /// Returns the attempts that earlier runs left open and that are not written off yet. Call this before the first
     /// attempt of this run.
     pub fn recover(&self) -> RecoveredCalls {
-        let mut open: Vec<UnfinishedCall> = self.inner.left.lock().values().map(|(left, _)| left.clone()).collect();
-        open.sort_by_key(|left| left.intent.call);
+        let mut open: Vec<UnfinishedCall> =
+            self.inner.left.lock().values().map(|(unfinished, _)| unfinished.clone()).collect();
+        open.sort_by_key(|unfinished| unfinished.intent.call);
         RecoveredCalls { last_life: self.inner.last_life, is_whole: self.inner.is_whole, open }
     }
 
-    /// Calls `take` for each attempt of an earlier run that is still in the journal, first with the intent alone and
+    /// Calls `visit` for each attempt of an earlier run that is still in the journal, first with the intent alone and
     /// then with the outcome.
     ///
     /// This covers at least the last minute of that run. It reads the whole journal.
@@ -183,7 +194,7 @@ impl Journal {
     pub fn for_each_call(
         &self,
         incarnation: Incarnation,
-        mut take: impl FnMut(&Intent, Option<&SettledAttempt>),
+        mut visit: impl FnMut(&Intent, Option<&SettledAttempt>),
     ) -> Result<(), JournalError> {
         let end = self.inner.writer.end();
         for segment in segment::list(self.inner.writer.dir())? {
@@ -191,8 +202,8 @@ impl Journal {
             let limit = if segment == end.segment { end.offset } else { reader.length()? };
             while let Some((record, _)) = reader.next(limit)? {
                 match record {
-                    Record::Intent(intent) if intent.incarnation == incarnation => take(&intent, None),
-                    Record::Settled(intent, end) if intent.incarnation == incarnation => take(&intent, Some(&end)),
+                    Record::Intent(intent) if intent.incarnation == incarnation => visit(&intent, None),
+                    Record::Settled(intent, end) if intent.incarnation == incarnation => visit(&intent, Some(&end)),
                     _ => {}
                 }
             }
@@ -270,8 +281,8 @@ impl Journal {
         if at.segment == end.segment {
             return end.offset.saturating_sub(at.offset);
         }
-        let whole = (at.segment..end.segment).filter_map(|number| segment::path(dir, number).metadata().ok());
-        (whole.map(|file| file.len()).sum::<u64>() + end.offset).saturating_sub(at.offset)
+        let full_segments = (at.segment..end.segment).filter_map(|number| segment::path(dir, number).metadata().ok());
+        (full_segments.map(|file| file.len()).sum::<u64>() + end.offset).saturating_sub(at.offset)
     }
 
     /// Makes all further writes fail, as after a failed sync. Tests use this to check how a node reacts.

@@ -1,8 +1,8 @@
 //! Usage accounting: a node-local journal of upstream attempts, shipped to the database as exactly one record per
 //! attempt.
 //!
-//! On the request path, [`Journal::intent`] runs before the upstream request, and [`OpenAttempt::settle`] runs before the last
-//! byte of the response.
+//! On the request path, [`Journal::record_intent`] runs before the upstream request, and [`OpenAttempt::settle`] runs
+//! before the last byte of the response.
 //!
 //! At startup, the node calls [`Journal::open`] and [`Journal::recover`], charges the open attempts in the ledger, and
 //! then calls [`Journal::write_off`] and [`Shipper::start`].

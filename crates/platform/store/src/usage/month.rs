@@ -36,12 +36,15 @@ impl Month {
     }
 
     fn from_first_day(first: Date, calendar: &Calendar) -> Option<Self> {
-        let begins = |day: Date| {
+        let start_of = |day: Date| {
             // East of Greenwich, 1970 starts before the Unix epoch.
             let wall_us = calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0);
             Some(Bound { wall_us, day: Some(day_from_date(day)?) })
         };
-        Some(Self { first, period: Period { from: begins(first)?, to: begins(first.checked_add(1.month()).ok()?)? } })
+        Some(Self {
+            first,
+            period: Period { from: start_of(first)?, to: start_of(first.checked_add(1.month()).ok()?)? },
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Closing of accounting months. The figures of a closed month have gone to finance and never change.
+//! Closing of accounting months. The figures of a closed month have been reported to finance and never change.
 
 use super::month::Month;
 use super::record::{Intent, SettledAttempt};
@@ -62,13 +62,13 @@ pub async fn last_closed_month(database: &Database) -> Result<ClosedMonth, sqlx:
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
-pub async fn lock_totals(change: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Error> {
-    if let DbTransaction::Postgres(_) = change {
+pub async fn lock_totals(tx: &mut DbTransaction) -> Result<ClosedMonth, sqlx::Error> {
+    if let DbTransaction::Postgres(_) = tx {
         // This is the lock that the aggregation trigger takes. In SQLite, every writer already holds the only write
         // lock.
-        change.run(sql("SELECT pg_advisory_xact_lock(8102640151), set_config('idle_in_transaction_session_timeout', '10000', true)")).await?;
+        tx.run(sql("SELECT pg_advisory_xact_lock(8102640151), set_config('idle_in_transaction_session_timeout', '10000', true)")).await?;
     }
-    ClosedMonth::from_row(change.fetch_optional(ClosedMonth::query()).await?)
+    ClosedMonth::from_row(tx.fetch_optional(ClosedMonth::query()).await?)
 }
 
 /// Permanently closes a month and all earlier months.
@@ -76,25 +76,25 @@ pub async fn lock_totals(change: &mut DbTransaction) -> Result<ClosedMonth, sqlx
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
 pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::Error> {
-    let mut change = database.begin().await?;
-    lock_totals(&mut change).await?;
+    let mut tx = database.begin().await?;
+    lock_totals(&mut tx).await?;
     let insert =
         sql("INSERT INTO closed_months (month, ends_at, end_day) VALUES ($1, $2, $3) ON CONFLICT (month) DO NOTHING");
-    change.run(insert.bind(month.to_string().as_str()).bind(month.period.to.wall_us).bind(month.period.to.day)).await?;
-    change.commit().await
+    tx.run(insert.bind(month.to_string().as_str()).bind(month.period.to.wall_us).bind(month.period.to.day)).await?;
+    tx.commit().await
 }
 
 /// Moves late records of a closed month, such as from a node that was unavailable, to the start of the first open
 /// month.
 pub(super) async fn move_late_records(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     rows: &mut [(Intent, SettledAttempt)],
 ) -> Result<(), sqlx::Error> {
     let late = base::clock::wall_us().saturating_sub(CLOSED_AFTER_US / 2);
     if rows.iter().all(|(call, _)| call.started_wall_us > late) {
         return Ok(());
     }
-    let closed = lock_totals(change).await?;
+    let closed = lock_totals(tx).await?;
     for (call, _) in rows.iter_mut().filter(|(call, _)| closed.contains(call.started_wall_us, call.counted.windows.day))
     {
         (call.started_wall_us, call.counted) = (closed.ends_at, CountedQuotas::default());

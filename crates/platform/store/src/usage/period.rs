@@ -98,10 +98,10 @@ impl Period {
 
     /// Returns the numbers of the quarter hours that the period covers only in part, at most one at each end.
     pub(super) fn partial_quarters(self) -> Vec<u64> {
-        let mut cut: Vec<_> =
+        let mut partial: Vec<_> =
             [self.from, self.to].iter().filter(|bound| bound.is_unaligned()).map(|b| b.quarter()).collect();
-        cut.dedup();
-        cut
+        partial.dedup();
+        partial
     }
 
     /// Returns the partly covered quarter hours, each as a period. Unsent requests have no finer time, so a report

@@ -74,7 +74,7 @@ struct PendingCounts {
     label_count: usize,
 }
 
-/// Counts that are on their way to the database.
+/// Counts that are being written to the database.
 #[derive(Clone, Debug)]
 pub(super) struct Batch {
     id: [u8; 16],
@@ -168,11 +168,11 @@ impl Batch {
             tracing::warn!("dropped some counts of rejected requests because they may already be in the database");
             return Ok(());
         }
-        let mut change = database.begin().await?;
+        let mut tx = database.begin().await?;
         let untagged = self.counts.iter().map(|((_, request), _)| request).filter(|request| request.tag.is_none());
         let keys = untagged.filter_map(|request| request.key).collect();
-        let tags = tags::load_key_tags(&mut change, keys).await?;
-        let closed = lock_totals(&mut change).await?;
+        let tags = tags::load_key_tags(&mut tx, keys).await?;
+        let closed = lock_totals(&mut tx).await?;
         let id = |id: Option<[u8; 16]>| Value::from(id.as_ref().map_or(&[][..], |id| &id[..]));
         let name = |name: Option<&Arc<str>>| Value::from(name.map_or("", |name| &**name));
         let mut place = 0;
@@ -191,15 +191,15 @@ impl Batch {
                     .bind_all([request.model.as_ref(), request.provider.as_ref(), tag].map(name))
                     .bind_all(counts.map(Value::from));
             }
-            change.run(query).await?;
+            tx.run(query).await?;
             place += count;
         }
         // Each batch removes more old rows than it adds, but never enough to delay other writers.
         let old = sql("DELETE FROM usage_rejections WHERE (batch_id, place) IN \
                        (SELECT batch_id, place FROM usage_rejections WHERE created_at < $1 LIMIT $2)");
-        change.run(old.bind(now.saturating_sub(RETENTION_US)).bind(self.counts.len() as u64 + 1_000)).await?;
+        tx.run(old.bind(now.saturating_sub(RETENTION_US)).bind(self.counts.len() as u64 + 1_000)).await?;
         self.in_doubt_since_us.get_or_insert(now);
-        change.commit().await
+        tx.commit().await
     }
 }
 

@@ -48,7 +48,7 @@ impl ReportFilter {
         let texts = texts.into_iter().filter_map(|(column, text)| Some((column, Value::from(text.as_deref()?))));
         let (columns, values): (Vec<&str>, Vec<Value>) = ids.chain(texts).unzip();
         let conditions =
-            columns.iter().enumerate().map(|(place, column)| format!(" AND {column} = ${}", first + place));
+            columns.iter().enumerate().map(|(index, column)| format!(" AND {column} = ${}", first + index));
         (conditions.collect(), values)
     }
 }
@@ -73,11 +73,11 @@ pub struct ReportRow {
 pub async fn usage_report(
     database: &Database,
     by: &[GroupBy],
-    only: &ReportFilter,
+    filter: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
-    report(database, Layout { by, has_quantities: false }, only, period, calendar).await
+    report(database, Layout { by, has_quantities: false }, filter, period, calendar).await
 }
 
 /// Returns usage by day, team, key, model, target and tag, with its quantities in units other than tokens.
@@ -86,12 +86,12 @@ pub async fn usage_report(
 /// See [`SummaryError`].
 pub async fn usage_charges(
     database: &Database,
-    only: &ReportFilter,
+    filter: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = &[GroupBy::Day, GroupBy::Team, GroupBy::Key, GroupBy::Model, GroupBy::Provider, GroupBy::Tag];
-    report(database, Layout { by, has_quantities: true }, only, period, calendar).await
+    report(database, Layout { by, has_quantities: true }, filter, period, calendar).await
 }
 
 /// The columns of a report.
@@ -106,20 +106,23 @@ struct Layout<'a> {
 async fn report(
     database: &Database,
     layout: Layout<'_>,
-    only: &ReportFilter,
+    filter: &ReportFilter,
     period: Period,
     calendar: &Calendar,
 ) -> Result<Vec<ReportRow>, SummaryError> {
     let by = layout.by;
     let days = Days::load(database, period, calendar).await?;
-    let cut = period.partial_quarters();
+    let partial = period.partial_quarters();
     // The database can only apply the row limit if a single query produces the whole report.
-    let top = only.top.filter(|_| cut.is_empty() && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
-    let whole = totals_queries(layout, &ReportFilter { top, ..only.clone() }, period.whole_quarters(), &days, calendar);
-    let of_cut = cut.iter().map(|&quarter| records_query(layout, only, period, quarter, &days));
-    let mut queries: Vec<(Query, bool)> = whole.into_iter().chain(of_cut).map(|query| (query, false)).collect();
+    let top =
+        filter.top.filter(|_| partial.is_empty() && !by.iter().any(|by| matches!(by, GroupBy::Day | GroupBy::Month)));
+    let whole_queries =
+        totals_queries(layout, &ReportFilter { top, ..filter.clone() }, period.whole_quarters(), &days, calendar);
+    let partial_queries = partial.iter().map(|&quarter| records_query(layout, filter, period, quarter, &days));
+    let mut queries: Vec<(Query, bool)> =
+        whole_queries.into_iter().chain(partial_queries).map(|query| (query, false)).collect();
     for quarter in period.partial_periods() {
-        let unsent = totals_queries(layout, &ReportFilter { top: None, ..only.clone() }, quarter, &days, calendar);
+        let unsent = totals_queries(layout, &ReportFilter { top: None, ..filter.clone() }, quarter, &days, calendar);
         queries.extend(unsent.into_iter().map(|query| (query, true)));
     }
     let mut rows: BTreeMap<Vec<String>, ReportRow> = BTreeMap::new();
@@ -140,7 +143,7 @@ async fn report(
             total.quantities.add(&quantities);
         }
     }
-    for quarter in cut {
+    for quarter in partial {
         if !has_rows(database, quarter).await? {
             return Err(SummaryError::OnlySum);
         }
@@ -151,25 +154,25 @@ async fn report(
         let times = row.of.iter().zip(&is_time).filter(|(_, is_time)| **is_time).map(|(time, _)| time.clone());
         (times.collect::<Vec<_>>(), Reverse((row.sum.cost_nano_usd, row.sum.charged_tokens, row.sum.calls)))
     });
-    rows.truncate(only.top.unwrap_or(usize::MAX));
+    rows.truncate(filter.top.unwrap_or(usize::MAX));
     Ok(rows)
 }
 
 fn columns(days: &Days, by: &[GroupBy]) -> String {
-    let columns = by.iter().enumerate().map(|(place, by)| {
+    let columns = by.iter().enumerate().map(|(index, by)| {
         let column = match by {
             GroupBy::Day => "d".to_owned(),
             GroupBy::Month => days.month(),
             other => other.column(""),
         };
-        format!("{column} AS w{place}")
+        format!("{column} AS w{index}")
     });
     columns.collect::<Vec<_>>().join(", ")
 }
 
 /// Wraps a query to add the names of keys, users and teams, and to cap the number of rows.
 fn join_names(by: &[GroupBy], sums: &str) -> String {
-    let names = by.iter().enumerate().map(|(place, by)| format!(", {} AS n{place}", by.name_sql(&format!("w{place}"))));
+    let names = by.iter().enumerate().map(|(index, by)| format!(", {} AS n{index}", by.name_sql(&format!("w{index}"))));
     format!("SELECT s.*{} FROM ({sums}) AS s LIMIT {}", names.collect::<String>(), REPORT_ROWS_MAX + 1)
 }
 
@@ -179,7 +182,7 @@ fn numbers(by: &[GroupBy]) -> String {
 
 fn totals_queries(
     layout: Layout<'_>,
-    only: &ReportFilter,
+    filter: &ReportFilter,
     period: Period,
     days: &Days,
     calendar: &Calendar,
@@ -194,7 +197,7 @@ fn totals_queries(
     let added_up = sum_columns_sql(&sums);
     let numbers = numbers(by);
     let query = |period: Period, parts: String| {
-        let (condition, values) = only.condition(7);
+        let (condition, values) = filter.condition(7);
         // Filter the groups before aggregating, which excludes most of them.
         let of_some = if values.is_empty() {
             String::new()
@@ -205,7 +208,7 @@ fn totals_queries(
             "SELECT {columns}, {added_up} FROM (SELECT group_id, d, {added_up} FROM ({parts}) AS parts {of_some} GROUP BY group_id, d {HAS_ANY}) \
              AS g JOIN usage_groups ON id = group_id GROUP BY {numbers}"
         );
-        let text = match only.top {
+        let text = match filter.top {
             Some(top) => format!(
                 "SELECT * FROM ({text}) AS t ORDER BY cost_nano_usd DESC, charged_tokens DESC, calls DESC LIMIT {top}"
             ),
@@ -237,8 +240,8 @@ fn totals_queries(
 }
 
 /// Builds the query that aggregates the records of one quarter hour that fall within the period.
-fn records_query(layout: Layout<'_>, only: &ReportFilter, period: Period, quarter: u64, days: &Days) -> Query {
-    let (condition, values) = only.condition(9);
+fn records_query(layout: Layout<'_>, filter: &ReportFilter, period: Period, quarter: u64, days: &Days) -> Query {
+    let (condition, values) = filter.condition(9);
     let by = layout.by;
     let more =
         if layout.has_quantities { format!(", {}", sum_columns_sql(&quantities::COLUMNS)) } else { String::new() };
@@ -259,16 +262,16 @@ fn records_query(layout: Layout<'_>, only: &ReportFilter, period: Period, quarte
 fn read(row: &Row, layout: Layout<'_>) -> Result<ReportRow, sqlx::Error> {
     let quantities = if layout.has_quantities { Quantities::read(row)? } else { Quantities::default() };
     let mut read = ReportRow { sum: read_sum(row)?, quantities, ..ReportRow::default() };
-    for (place, by) in layout.by.iter().enumerate() {
-        let what = format!("w{place}");
-        let name = format!("n{place}");
+    for (index, by) in layout.by.iter().enumerate() {
+        let column = format!("w{index}");
+        let name = format!("n{index}");
         read.of.push(match by {
             GroupBy::Key | GroupBy::User | GroupBy::Team | GroupBy::Session => {
-                row.optional_bytes::<16>(&what)?.map(hex::encode).unwrap_or_default()
+                row.optional_bytes::<16>(&column)?.map(hex::encode).unwrap_or_default()
             }
-            GroupBy::Model | GroupBy::Provider | GroupBy::Tag => row.text(&what)?,
-            GroupBy::Day => date(row.unsigned(&what)?),
-            GroupBy::Month => date(row.unsigned(&what)?).get(..7).unwrap_or_default().to_owned(),
+            GroupBy::Model | GroupBy::Provider | GroupBy::Tag => row.text(&column)?,
+            GroupBy::Day => date(row.unsigned(&column)?),
+            GroupBy::Month => date(row.unsigned(&column)?).get(..7).unwrap_or_default().to_owned(),
         });
         read.names.push(match by {
             GroupBy::Key | GroupBy::User | GroupBy::Team => row.optional_text(&name)?,

@@ -81,10 +81,10 @@ pub(super) async fn remove_counts(database: &Database, wall_us: u64) -> Result<(
 /// Deletes the records that started before `wall_us`, and returns their number.
 ///
 /// Records that count in a possibly open quota window are kept. There can be very many, so records from before
-/// `looked_wall_us` are not scanned again until all their windows have closed.
-pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u64) -> Result<u64, sqlx::Error> {
+/// `checked_wall_us` are not scanned again until all their windows have closed.
+pub(super) async fn remove(database: &Database, checked_wall_us: u64, wall_us: u64) -> Result<u64, sqlx::Error> {
     let open = base::clock::wall_us().saturating_sub(OPEN_DAYS * DAY_US);
-    let over = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
+    let closed_windows = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
                     WHERE started_at < $1 LIMIT $2)")
     .bind(wall_us.min(open))
     .bind(REMOVED_MAX);
@@ -92,10 +92,10 @@ pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u6
                          WHERE started_at < $1 AND started_at >= $3 AND counted = 0 LIMIT $2)")
     .bind(wall_us)
     .bind(REMOVED_MAX)
-    .bind(looked_wall_us.max(open));
+    .bind(checked_wall_us.max(open));
     let mut removed = 0;
-    for some in [over, uncounted] {
-        removed += delete_in_batches(database, some).await?;
+    for delete in [closed_windows, uncounted] {
+        removed += delete_in_batches(database, delete).await?;
     }
     Ok(removed)
 }
@@ -126,12 +126,12 @@ pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(),
     database.run(sql("DELETE FROM usage_groups WHERE last_day < $1").bind(day)).await.map(drop)
 }
 
-/// Repeats a statement that deletes at most [`REMOVED_MAX`] rows until none are left. Returns the number of deleted
-/// rows.
-async fn delete_in_batches(database: &Database, some: Query) -> Result<u64, sqlx::Error> {
+/// Repeats a statement that deletes at most [`DELETE_BATCH_SIZE`] rows until none are left. Returns the number of
+/// deleted rows.
+async fn delete_in_batches(database: &Database, delete: Query) -> Result<u64, sqlx::Error> {
     let mut removed = 0;
     loop {
-        let now = database.run(some.clone()).await?;
+        let now = database.run(delete.clone()).await?;
         removed += now;
         if now < REMOVED_MAX {
             return Ok(removed);

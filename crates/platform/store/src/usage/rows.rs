@@ -42,28 +42,28 @@ pub(super) async fn begin_and_insert(
     database: &Database,
     rows: &mut [(Intent, SettledAttempt)],
 ) -> Result<DbTransaction, sqlx::Error> {
-    let mut change = database.begin().await?;
-    tags::apply_key_tags(&mut change, rows).await?;
-    super::month_close::move_late_records(&mut change, rows).await?;
+    let mut tx = database.begin().await?;
+    tags::apply_key_tags(&mut tx, rows).await?;
+    super::month_close::move_late_records(&mut tx, rows).await?;
     let sums = if database.is_server() { None } else { BatchTotals::from_rows(rows) };
     if let Some(sums) = sums {
-        if insert(&mut change, rows, true).await? == rows.len() as u64 {
-            sums.add(&mut change).await?;
-            return Ok(change);
+        if insert(&mut tx, rows, true).await? == rows.len() as u64 {
+            sums.add(&mut tx).await?;
+            return Ok(tx);
         }
         // Some records already exist and are in the totals, and only the database can identify them. Roll back and let
         // the database aggregate.
-        drop(change);
-        change = database.begin().await?;
+        drop(tx);
+        tx = database.begin().await?;
     }
-    insert(&mut change, rows, false).await?;
-    Ok(change)
+    insert(&mut tx, rows, false).await?;
+    Ok(tx)
 }
 
 /// Inserts records and returns the number of new records. The database adds them to its totals unless `is_summed` is
 /// set.
 async fn insert(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     rows: &[(Intent, SettledAttempt)],
     is_summed: bool,
 ) -> Result<u64, sqlx::Error> {
@@ -73,7 +73,7 @@ async fn insert(
         // Powers of two keep the number of prepared statements small.
         let count = (1 << rest.len().ilog2()).min(STATEMENT_MAX);
         let (now, later) = rest.split_at(count);
-        added += change.run(insert_query(now, is_summed)).await?;
+        added += tx.run(insert_query(now, is_summed)).await?;
         rest = later;
     }
     Ok(added)
@@ -274,7 +274,7 @@ pub async fn latest_usage(
         |text: String| query.period.bind(dynamic_sql(text)).bind(before.started_at).bind(before.request_id.as_str());
     let limit = u64::from(query.limit.min(PAGE_MAX));
     let is_search = query.key_id.is_some() || query.model.is_some();
-    let looked_through = if is_search { SCANNED_MAX } else { limit };
+    let scanned = if is_search { SCANNED_MAX } else { limit };
     let mut wanted = Vec::new();
     let mut values = Vec::new();
     if let Some(key_id) = &query.key_id {
@@ -290,7 +290,7 @@ pub async fn latest_usage(
         "SELECT {COLUMNS} FROM (SELECT {COLUMNS} {rows} $9) AS latest {wanted} \
          ORDER BY started_at DESC, request_id DESC LIMIT $10"
     );
-    let found = database.fetch_all(bind(text).bind(looked_through).bind(limit).bind_all(values)).await?;
+    let found = database.fetch_all(bind(text).bind(scanned).bind(limit).bind_all(values)).await?;
     let found = found.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     if found.len() as u64 == limit || !is_search {
         let last = found.last().filter(|_| found.len() as u64 == limit).map(Into::into);
@@ -298,7 +298,7 @@ pub async fn latest_usage(
     }
     // The page is not full. Either all records were scanned, or the scan limit was reached and the next page continues
     // from there.
-    let last = bind(format!("SELECT started_at, request_id {rows} 1 OFFSET $9")).bind(looked_through - 1);
+    let last = bind(format!("SELECT started_at, request_id {rows} 1 OFFSET $9")).bind(scanned - 1);
     Ok((found, database.fetch_optional(last).await?.map(read_cursor).transpose()?))
 }
 
@@ -319,8 +319,8 @@ fn read_cursor(row: Row) -> Result<UsageCursor, sqlx::Error> {
 pub async fn request_attempts(database: &Database, request_id: &str) -> Result<Vec<UsageRow>, sqlx::Error> {
     // No request has more attempts, because each must be admitted separately within the request's timeout.
     const CALLS_MAX: usize = 64;
-    let places = (1..=CALLS_MAX).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
-    let query = dynamic_sql(format!("SELECT {COLUMNS} FROM usage_entries WHERE request_id IN ({places})"));
+    let placeholders = (1..=CALLS_MAX).map(|index| format!("${index}")).collect::<Vec<_>>().join(", ");
+    let query = dynamic_sql(format!("SELECT {COLUMNS} FROM usage_entries WHERE request_id IN ({placeholders})"));
     let later = (1..CALLS_MAX).map(|call| format!("{request_id}.{call}"));
     let rows = database.fetch_all(later.fold(query.bind(request_id), |query, id| query.bind(id.as_str()))).await?;
     let mut calls = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;

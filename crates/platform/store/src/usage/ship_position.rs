@@ -69,7 +69,7 @@ pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Opti
 
 /// Advances the position from `from` to `to`. Returns `false` if the stored position is not `from`.
 pub(super) async fn advance(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     journal: JournalId,
     from: Option<Position>,
     to: Position,
@@ -92,12 +92,12 @@ pub(super) async fn advance(
         .bind(now)
         .bind(journal.node),
     };
-    Ok(change.run(query).await? > 0)
+    Ok(tx.run(query).await? > 0)
 }
 
 /// Records a gap. Recording the same gap again has no effect.
 pub(super) async fn record_gap(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     journal: JournalId,
     from_wall_us: u64,
     to_wall_us: u64,
@@ -109,7 +109,7 @@ pub(super) async fn record_gap(
     .bind(from_wall_us)
     .bind(to_wall_us)
     .bind(base::clock::wall_us());
-    change.run(insert).await.map(drop)
+    tx.run(insert).await.map(drop)
 }
 
 /// Returns all gaps, oldest first.

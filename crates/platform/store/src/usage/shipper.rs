@@ -52,7 +52,7 @@ pub struct Shipper {
     in_database: Option<Position>,
     /// The time at which the position in the database was last checked. It is `None` after a failure.
     looked_us: Option<u64>,
-    /// A reader positioned at `at`, or `None` if a reader must be opened first.
+    /// A reader at `position`, or `None` if a reader must be opened first.
     reader: Option<Reader>,
     batch: Vec<(Intent, SettledAttempt)>,
     decisions: Packer,
@@ -66,9 +66,20 @@ impl Shipper {
         let at = position::load(journal.writer().dir());
         let batch = Vec::new();
         let decisions = Packer::default();
-        let loose = UnmergedSlots::default();
+        let unmerged = UnmergedSlots::default();
         let tags = TagLimit::default();
-        Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, decisions, loose, tags }
+        Self {
+            journal,
+            database,
+            at,
+            in_database: None,
+            looked_us: None,
+            reader: None,
+            batch,
+            decisions,
+            loose: unmerged,
+            tags,
+        }
     }
 
     /// Starts the job that ships the journal, with a final run at shutdown.
@@ -88,7 +99,7 @@ impl Shipper {
     /// See [`ShipError`]. It is always safe to retry.
     pub async fn ship(&mut self) -> Result<usize, ShipError> {
         let now = boot_us();
-        if self.looked_us.is_none_or(|looked| now.saturating_sub(looked) > CHECK_INTERVAL_US) {
+        if self.looked_us.is_none_or(|checked| now.saturating_sub(checked) > CHECK_INTERVAL_US) {
             self.sync_position().await?;
             self.looked_us = Some(now);
         }
@@ -104,16 +115,16 @@ impl Shipper {
     /// Reads the position from the database and rewinds to it if necessary.
     async fn sync_position(&mut self) -> Result<(), ShipError> {
         let shipped = ship_position::load(&self.database, self.journal.id()).await?;
-        let stands = shipped.map(|shipped| shipped.at);
+        let stored_position = shipped.map(|shipped| shipped.at);
         let is_first = self.looked_us.is_none() && self.in_database.is_none();
         let end = self.journal.writer().end();
-        if stands != self.in_database || is_first {
-            let at = stands.unwrap_or_default();
+        if stored_position != self.in_database || is_first {
+            let at = stored_position.unwrap_or_default();
             if at < self.at && self.in_database.is_some() {
                 tracing::warn!("the database was rolled back to an earlier state; resending usage records");
             }
             // If the journal itself was replaced by an older copy, the database can be ahead of its end.
-            (self.at, self.in_database, self.reader) = (at.min(end), stands, None);
+            (self.at, self.in_database, self.reader) = (at.min(end), stored_position, None);
         }
         let dir = self.journal.writer().dir().to_owned();
         let first = blocking::run(move || segment::list(&dir)).await?.first().copied().unwrap_or_default();
@@ -132,12 +143,12 @@ impl Shipper {
             to_wall_us,
             "usage records for this period are lost because the journal no longer contains them"
         );
-        let mut change = self.database.begin().await?;
-        ship_position::record_gap(&mut change, self.journal.id(), from_wall_us, to_wall_us).await?;
-        if !ship_position::advance(&mut change, self.journal.id(), self.in_database, at).await? {
+        let mut tx = self.database.begin().await?;
+        ship_position::record_gap(&mut tx, self.journal.id(), from_wall_us, to_wall_us).await?;
+        if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, at).await? {
             return Err(ShipError::WentBack);
         }
-        change.commit().await?;
+        tx.commit().await?;
         (self.at, self.in_database, self.reader) = (at, Some(at), None);
         Ok(())
     }
@@ -159,18 +170,19 @@ impl Shipper {
         let end = self.journal.writer().end();
         let mut shipped = 0;
         while self.at < end {
-            // The reader is moved out of `self`, so that reading restarts from `at` after a failure or cancellation.
+            // The reader is moved out of `self`, so that reading restarts from `position` after a failure or
+            // cancellation.
             let (next, reader) = blocking::in_place(|| self.read(end))?;
             if !self.batch.is_empty() || self.decisions.count() > 0 {
-                let mut change = match self.batch.is_empty() {
+                let mut tx = match self.batch.is_empty() {
                     true => self.database.begin().await?,
                     false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
                 };
-                let added = decisions::add_decisions(&mut change, self.journal.id().node, &self.decisions).await?;
-                if !ship_position::advance(&mut change, self.journal.id(), self.in_database, next).await? {
+                let added = decisions::add_decisions(&mut tx, self.journal.id().node, &self.decisions).await?;
+                if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::WentBack);
                 }
-                change.commit().await?;
+                tx.commit().await?;
                 self.loose.record(added, boot_us());
                 self.in_database = Some(next);
                 #[cfg(feature = "sabotage")]
@@ -212,8 +224,8 @@ impl Shipper {
     /// Opens the segment at the current position, or the next segment that exists.
     fn open(&mut self) -> Result<Reader, JournalError> {
         let dir = self.journal.writer().dir();
-        let there = segment::list(dir)?.into_iter().find(|&segment| segment >= self.at.segment);
-        if let Some(segment) = there.filter(|&segment| segment > self.at.segment) {
+        let next_segment = segment::list(dir)?.into_iter().find(|&segment| segment >= self.at.segment);
+        if let Some(segment) = next_segment.filter(|&segment| segment > self.at.segment) {
             self.at = Position { segment, offset: 0 };
         }
         Reader::open(dir, self.at)
@@ -225,13 +237,13 @@ impl Shipper {
         if !base::faults::is_enabled("repeat-rows") {
             return Ok(());
         }
-        let again = |(intent, settled): &(Intent, SettledAttempt)| {
+        let duplicate = |(intent, settled): &(Intent, SettledAttempt)| {
             let call = super::record::CallId { call: intent.call.call + 100, ..intent.call };
             (Intent { call, ..intent.clone() }, settled.clone())
         };
-        let mut again: Vec<_> = self.batch.iter().map(again).collect();
-        let change = rows::begin_and_insert(&self.database, &mut again).await?;
-        Ok(change.commit().await?)
+        let mut duplicate: Vec<_> = self.batch.iter().map(duplicate).collect();
+        let tx = rows::begin_and_insert(&self.database, &mut duplicate).await?;
+        Ok(tx.commit().await?)
     }
 
     fn acknowledge(&self) {

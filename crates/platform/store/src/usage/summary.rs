@@ -131,12 +131,12 @@ impl GroupBy {
         }
     }
 
-    /// Returns the SQL expression that looks up the name for the ID in the column `what`.
-    pub(super) fn name_sql(self, what: &str) -> String {
+    /// Returns the SQL expression that looks up the name for the ID in the column `id_column`.
+    pub(super) fn name_sql(self, id_column: &str) -> String {
         match self {
-            Self::Key => format!("(SELECT name FROM api_keys WHERE id = {what})"),
-            Self::User => format!("(SELECT name FROM users WHERE id = {what})"),
-            Self::Team => format!("(SELECT name FROM teams WHERE id = {what})"),
+            Self::Key => format!("(SELECT name FROM api_keys WHERE id = {id_column})"),
+            Self::User => format!("(SELECT name FROM users WHERE id = {id_column})"),
+            Self::Team => format!("(SELECT name FROM teams WHERE id = {id_column})"),
             _ => "NULL".to_owned(),
         }
     }
@@ -159,7 +159,7 @@ pub struct UsageSum {
     pub calls: u64,
     /// The number of successful attempts.
     pub ok: u64,
-    /// The number of attempts that were cut off.
+    /// The number of attempts that were interrupted.
     pub cut: u64,
     /// The number of attempts with an unknown outcome.
     pub lost: u64,
@@ -250,9 +250,9 @@ pub async fn usage_sums(
         _ => groups_query(by, period),
     };
     let mut add = |sum: UsageSum| sums.entry(sum.of.clone()).or_insert_with(|| UsageSum::empty_like(&sum)).add(&sum);
-    let cut = period.partial_quarters();
+    let partial = period.partial_quarters();
     let whole = of_totals(period.whole_quarters());
-    for query in [whole].into_iter().chain(cut.iter().map(|&quarter| records_query(by, period, quarter))) {
+    for query in [whole].into_iter().chain(partial.iter().map(|&quarter| records_query(by, period, quarter))) {
         for row in &database.fetch_all(query).await? {
             add(read(row, by, calendar)?);
         }
@@ -265,7 +265,7 @@ pub async fn usage_sums(
         }
     }
     // Check this last. Records that still exist now also existed during the queries above.
-    for quarter in cut {
+    for quarter in partial {
         if !has_rows(database, quarter).await? {
             return Err(SummaryError::OnlySum);
         }
@@ -278,11 +278,11 @@ pub async fn usage_sums(
 }
 
 /// Builds a query on the session totals, which cover all attempts and are ordered by time.
-fn sessions_query(what: &str, columns: &str, period: Period) -> Query {
+fn sessions_query(group_column: &str, columns: &str, period: Period) -> Query {
     let inside = period_condition("quarter");
     let added_up = sum_columns_sql(&TOTAL_COLUMNS);
     period.bind_quarters(dynamic_sql(format!(
-        "SELECT {what} AS what, {added_up}, NULL AS name FROM (SELECT {columns}, {added_up} FROM usage_sessions \
+        "SELECT {group_column} AS what, {added_up}, NULL AS name FROM (SELECT {columns}, {added_up} FROM usage_sessions \
          WHERE quarter >= $1 - $2 AND quarter < $4 + $5 AND {inside} GROUP BY {columns}) AS s GROUP BY 1"
     )))
 }
@@ -344,22 +344,22 @@ pub(super) fn sum_records_sql() -> String {
     )
 }
 
-/// Returns the SQL that sums a column, capping each attempt at `most` so that a false report from an upstream cannot
+/// Returns the SQL that sums a column, capping each attempt at `max` so that a false report from an upstream cannot
 /// overflow the sum.
-pub(super) fn capped_sum_sql(column: &str, most: u64) -> String {
+pub(super) fn capped_sum_sql(column: &str, max: u64) -> String {
     format!(
-        "CAST(coalesce(sum(CASE WHEN {column} > {most} AND {IS_CALL} THEN {most} ELSE {column} END), 0) AS BIGINT) AS {column}"
+        "CAST(coalesce(sum(CASE WHEN {column} > {max} AND {IS_CALL} THEN {max} ELSE {column} END), 0) AS BIGINT) AS {column}"
     )
 }
 
 fn read(row: &Row, by: GroupBy, calendar: &Calendar) -> Result<UsageSum, sqlx::Error> {
     let day = || {
-        row.unsigned("what").map(|what| match what {
-            began_us if began_us >= DAY_US => calendar.windows(began_us).day,
+        row.unsigned("what").map(|group_value| match group_value {
+            start_us if start_us >= DAY_US => calendar.windows(start_us).day,
             day => day,
         })
     };
-    let of = match by {
+    let group = match by {
         GroupBy::Key | GroupBy::User | GroupBy::Team | GroupBy::Session => {
             row.optional_bytes::<16>("what")?.map(hex::encode).unwrap_or_default()
         }
@@ -372,7 +372,7 @@ fn read(row: &Row, by: GroupBy, calendar: &Calendar) -> Result<UsageSum, sqlx::E
         GroupBy::Key | GroupBy::User | GroupBy::Team => row.optional_text("name")?,
         _ => None,
     };
-    Ok(UsageSum { of, name, ..read_sum(row)? })
+    Ok(UsageSum { of: group, name, ..read_sum(row)? })
 }
 
 /// Reads the [`TOTAL_COLUMNS`] columns from a row.

@@ -34,15 +34,15 @@ impl TagLimit {
         if day > self.day {
             *self = Self { day, ..Self::default() };
         }
-        let of_key = self.seen.entry(intent.key_id).or_default();
-        if of_key.contains(tag) {
+        let key_tags = self.seen.entry(intent.key_id).or_default();
+        if key_tags.contains(tag) {
             return;
         }
-        if of_key.len() >= TAGS_PER_KEY_MAX || self.all >= TAGS_MAX {
+        if key_tags.len() >= TAGS_PER_KEY_MAX || self.all >= TAGS_MAX {
             *tag = OTHER.into();
             return;
         }
-        of_key.insert(tag.clone());
+        key_tags.insert(tag.clone());
         self.all += 1;
     }
 }
@@ -50,12 +50,12 @@ impl TagLimit {
 /// Assigns the key's tag to each record without a tag. Each key is looked up only once, because many records share a
 /// few keys.
 pub(super) async fn apply_key_tags(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     rows: &mut [(Intent, SettledAttempt)],
 ) -> Result<(), sqlx::Error> {
     let without = rows.iter().map(|(intent, _)| intent).filter(|intent| intent.tag.is_none());
     let keys = without.map(|intent| intent.key_id).collect();
-    let tags = load_key_tags(change, keys).await?;
+    let tags = load_key_tags(tx, keys).await?;
     for (intent, _) in rows {
         if intent.tag.is_none() {
             intent.tag = tags.get(&intent.key_id).cloned();
@@ -66,7 +66,7 @@ pub(super) async fn apply_key_tags(
 
 /// Returns the default tags of the keys that have one.
 pub(super) async fn load_key_tags(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     keys: BTreeSet<[u8; 16]>,
 ) -> Result<HashMap<[u8; 16], Arc<str>>, sqlx::Error> {
     let keys: Vec<[u8; 16]> = keys.into_iter().collect();
@@ -74,16 +74,14 @@ pub(super) async fn load_key_tags(
     for keys in keys.chunks(KEYS_MAX) {
         // Pad to a power of two by repeating the last key, which keeps the number of prepared statements small.
         let count = keys.len().next_power_of_two();
-        let places = (1..=count).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
+        let placeholders = (1..=count).map(|index| format!("${index}")).collect::<Vec<_>>().join(", ");
         // A key without a tag inherits the tag of its user or its team.
         let query = dynamic_sql(format!(
             "SELECT k.id, coalesce(k.tag, u.tag, t.tag) AS tag FROM api_keys AS k LEFT JOIN users AS u ON u.id = k.user_id \
-             LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) WHERE k.id IN ({places}) \
+             LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) WHERE k.id IN ({placeholders}) \
              AND coalesce(k.tag, u.tag, t.tag) IS NOT NULL"
         ));
-        for row in
-            change.fetch_all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await?
-        {
+        for row in tx.fetch_all((0..count).fold(query, |query, at| query.bind(keys[at.min(keys.len() - 1)]))).await? {
             tags.insert(row.bytes("id")?, row.text("tag")?.into());
         }
     }

@@ -98,7 +98,7 @@ const DAY_BASED_WINDOWS: [(QuotaWindow, &str); 3] =
 /// Sums the records by window for one type of scope, for every quota unit.
 async fn sum(
     database: &Database,
-    of: ScopeKind,
+    scope_kind: ScopeKind,
     (window, column): (QuotaWindow, &str),
     windows: Windows,
     sums: &mut BTreeMap<WindowKey, u64>,
@@ -111,14 +111,14 @@ async fn sum(
         QuotaWindow::Week => ("day", windows.day.saturating_sub(13), windows.day),
         _ => ("day", now.saturating_sub(1), now),
     };
-    let id = id_column(of);
+    let id = id_column(scope_kind);
     let text = format!(
         "SELECT {id} AS id, {column} AS number, {} FROM usage_entries \
          WHERE counted > 0 AND {by} >= $1 AND {by} <= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
-        amounts(of, &kinds)
+        amounts(scope_kind, &kinds)
     );
     for row in database.fetch_all(dynamic_sql(text).bind(first).bind(last)).await? {
-        let scope = Scope { kind: of, id: row.bytes("id")? };
+        let scope = Scope { kind: scope_kind, id: row.bytes("id")? };
         let number = row.unsigned("number")?;
         for kind in kinds.iter().filter(|_| number + 1 >= now) {
             *sums.entry((scope, *kind, number)).or_default() += row.unsigned(&column_alias(*kind))?;
@@ -131,24 +131,24 @@ async fn sum(
 /// time zone.
 async fn sum_quarters(
     database: &Database,
-    of: ScopeKind,
+    scope_kind: ScopeKind,
     windows: Windows,
     clocks: &BTreeMap<Scope, LocalClock>,
     sums: &mut BTreeMap<WindowKey, u64>,
 ) -> Result<(), sqlx::Error> {
-    let has_clocks = clocks.keys().any(|scope| scope.kind == of);
+    let has_clocks = clocks.keys().any(|scope| scope.kind == scope_kind);
     let quarters = if has_clocks { QUARTERS_IN_TWO_MONTHS } else { QUARTERS_IN_TWO_HOURS };
     let first = windows.quarter.saturating_sub(quarters);
-    let id = id_column(of);
+    let id = id_column(scope_kind);
     let text = format!(
         "SELECT {id} AS id, quarter, {} FROM usage_entries \
          WHERE started_at >= $1 AND counted > 0 AND quarter >= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
-        amounts(of, &QuotaKind::ALL)
+        amounts(scope_kind, &QuotaKind::ALL)
     );
     // By the ledger's clocks, an attempt is counted soon after it starts.
-    let began_us = first.saturating_sub(4) * 900_000_000;
-    for row in database.fetch_all(dynamic_sql(text).bind(began_us).bind(first.max(1))).await? {
-        let scope = Scope { kind: of, id: row.bytes("id")? };
+    let start_us = first.saturating_sub(4) * 900_000_000;
+    for row in database.fetch_all(dynamic_sql(text).bind(start_us).bind(first.max(1))).await? {
+        let scope = Scope { kind: scope_kind, id: row.bytes("id")? };
         let quarter = row.unsigned("quarter")?;
         let clock = clocks.get(&scope);
         let at = |quarter| {
@@ -172,8 +172,8 @@ async fn sum_quarters(
 const QUARTERS_IN_TWO_HOURS: u64 = 8;
 const QUARTERS_IN_TWO_MONTHS: u64 = 62 * 96;
 
-fn id_column(of: ScopeKind) -> &'static str {
-    match of {
+fn id_column(scope_kind: ScopeKind) -> &'static str {
+    match scope_kind {
         ScopeKind::Key => "key_id",
         ScopeKind::User => "user_id",
         ScopeKind::Team => "team_id",
@@ -186,14 +186,14 @@ fn column_alias(kind: QuotaKind) -> String {
 }
 
 /// Returns the SQL that sums each quota's unit over the records that counted against that quota.
-fn amounts(of: ScopeKind, kinds: &[QuotaKind]) -> String {
+fn amounts(scope_kind: ScopeKind, kinds: &[QuotaKind]) -> String {
     let sums = kinds.iter().map(|&kind| {
         let amount = match kind.unit() {
             QuotaUnit::Tokens => "charged_tokens",
             QuotaUnit::Money => "cost_nano_usd",
             QuotaUnit::Requests => "1",
         };
-        let bit = CountedQuotas::bit(of, kind);
+        let bit = CountedQuotas::bit(scope_kind, kind);
         let name = column_alias(kind);
         format!("CAST(coalesce(sum(CASE WHEN counted & {bit} > 0 THEN {amount} END), 0) AS BIGINT) AS {name}")
     });

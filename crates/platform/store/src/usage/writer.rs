@@ -156,12 +156,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Syncs writes at most `every` after they were made. This loop runs on a dedicated thread.
-    pub(super) fn sync_in_groups(&self, every: Duration) {
+    /// Syncs writes at most `interval` after they were made. This loop runs on a dedicated thread.
+    pub(super) fn sync_in_groups(&self, interval: Duration) {
         loop {
             let mut state = self.state.lock();
             self.wake.wait_while(&mut state, |state| !state.dirty && !state.stop);
-            self.wake.wait_while_for(&mut state, |state| !state.stop, every);
+            self.wake.wait_while_for(&mut state, |state| !state.stop, interval);
             let file = Arc::clone(&state.file);
             let upto = state.at;
             let stop = state.stop;

@@ -1,4 +1,4 @@
-//! Stores pieces on this node's disk. Each file has a directory that only its owner can read.
+//! Stores chunks on this node's disk. Each file has a directory that only its owner can read.
 
 use super::Listing;
 use base::atomic_file::{AtomicFile, Durability};
@@ -14,7 +14,7 @@ use store::identity::parse_id;
 pub(super) struct Disk(pub(super) PathBuf);
 
 impl Disk {
-    /// Writes a piece durably. After this function returns, the piece survives a power loss.
+    /// Writes a chunk durably. After this function returns, the chunk survives a power loss.
     pub(super) async fn write(&self, file: Id, number: u64, packed: Bytes) -> io::Result<()> {
         let root = self.0.clone();
         let folder = self.folder(file);
@@ -50,9 +50,9 @@ impl Disk {
     pub(super) async fn listing(&self) -> io::Result<Listing> {
         let root = self.0.clone();
         blocking(move || {
-            let pieces =
+            let chunks =
                 |file: Id| Ok((file, parse_entry_names(&root.join(hex::encode(file)), |name| name.parse().ok())?));
-            parse_entry_names::<_, Vec<_>>(&root, parse_id)?.into_iter().map(pieces).collect()
+            parse_entry_names::<_, Vec<_>>(&root, parse_id)?.into_iter().map(chunks).collect()
         })
         .await
     }

@@ -91,17 +91,19 @@ impl<'a> BatchApiClient<'a> {
     /// Requests cancellation, and returns whether the provider received the request. A rejection counts as received,
     /// because providers reject the cancellation of a finished batch.
     pub(super) async fn cancel(&self, id: &str) -> bool {
-        let answer = self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
-        answer
-            .is_ok_and(|answer| !answer.status().is_server_error() && answer.status() != StatusCode::TOO_MANY_REQUESTS)
+        let response =
+            self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
+        response.is_ok_and(|response| {
+            !response.status().is_server_error() && response.status() != StatusCode::TOO_MANY_REQUESTS
+        })
     }
 
     pub(super) async fn fetch_status(&self, id: &str) -> Result<ProviderBatchStatus, String> {
-        let answer = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
-        if answer.status() == StatusCode::NOT_FOUND {
+        let response = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
+        if response.status() == StatusCode::NOT_FOUND {
             return Ok(ProviderBatchStatus::Failed("the provider no longer has the batch".to_owned()));
         }
-        let batch = read_json(answer).await?;
+        let batch = read_json(response).await?;
         let files = match batch[if self.is_anthropic() { "processing_status" } else { "status" }].as_str() {
             Some("failed") => {
                 return Ok(ProviderBatchStatus::Failed(truncate_input(
@@ -116,19 +118,19 @@ impl<'a> BatchApiClient<'a> {
             }
             _ => return Ok(ProviderBatchStatus::Running),
         };
-        let mut answers = LineResponses::new();
+        let mut responses = LineResponses::new();
         for file in files {
-            self.download(&file, &mut answers).await?;
+            self.download(&file, &mut responses).await?;
         }
-        Ok(ProviderBatchStatus::Ended(answers))
+        Ok(ProviderBatchStatus::Ended(responses))
     }
 
-    async fn download(&self, path: &str, answers: &mut LineResponses) -> Result<(), String> {
-        let answer = self.send(Method::GET, path, None).await?;
-        if !answer.status().is_success() {
-            return read_json(answer).await.map(drop);
+    async fn download(&self, path: &str, responses: &mut LineResponses) -> Result<(), String> {
+        let response = self.send(Method::GET, path, None).await?;
+        if !response.status().is_success() {
+            return read_json(response).await.map(drop);
         }
-        let mut body = answer.into_body();
+        let mut body = response.into_body();
         let mut line = Vec::new();
         while let Some(frame) =
             timeout(TRANSFER_TIMEOUT, body.frame()).await.map_err(|_| "the download of the results timed out")?
@@ -140,11 +142,11 @@ impl<'a> BatchApiClient<'a> {
                     line.extend_from_slice(part);
                 }
                 if part.ends_with(b"\n") {
-                    answers.extend(parse_result_line(&std::mem::take(&mut line)));
+                    responses.extend(parse_result_line(&std::mem::take(&mut line)));
                 }
             }
         }
-        answers.extend(parse_result_line(&line));
+        responses.extend(parse_result_line(&line));
         Ok(())
     }
 
@@ -159,30 +161,30 @@ impl<'a> BatchApiClient<'a> {
         if let Some(beta) = self.beta.filter(|_| self.is_anthropic()) {
             headers.insert("anthropic-beta", beta.clone());
         }
-        let asked =
+        let call =
             self.client.call_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
-        let response = timeout(TRANSFER_TIMEOUT, asked).await.map_err(|_| "the request timed out".to_owned())?;
+        let response = timeout(TRANSFER_TIMEOUT, call).await.map_err(|_| "the request timed out".to_owned())?;
         response.map_err(|error| error.to_string())
     }
 }
 
-async fn read_json(answer: UpstreamResponse) -> Result<Value, String> {
-    let status = answer.status();
-    let body = timeout(TRANSFER_TIMEOUT, Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect()).await;
+async fn read_json(response: UpstreamResponse) -> Result<Value, String> {
+    let status = response.status();
+    let body = timeout(TRANSFER_TIMEOUT, Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect()).await;
     let body = body.ok().and_then(Result::ok).ok_or("the response was interrupted")?.to_bytes();
-    let said: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let value: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
-        return Ok(said);
+        return Ok(value);
     }
-    let message = said["error"]["message"].as_str().map(|message| format!(": {}", truncate_input(message)));
+    let message = value["error"]["message"].as_str().map(|message| format!(": {}", truncate_input(message)));
     Err(format!("HTTP status {}{}", status.as_u16(), message.unwrap_or_default()))
 }
 
 /// Extracts an ID from a JSON value, and checks that the ID is safe to use in a URL path.
-fn extract_id(said: &Value) -> Result<String, String> {
+fn extract_id(value: &Value) -> Result<String, String> {
     let is_plain =
         |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    said.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "the response contains no ID".to_owned())
+    value.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "the response contains no ID".to_owned())
 }
 
 /// Parses a result line. Returns the line number and the response if the request succeeded or was rejected as invalid.
@@ -202,13 +204,13 @@ fn parse_result_line(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
         error: Option<&'a RawValue>,
     }
     let Line { custom_id, response } = serde_json::from_slice(line).ok()?;
-    let is_wrong = |error: &RawValue| {
-        serde_json::from_str::<Value>(error.get()).is_ok_and(|said| said["error"]["type"] == "invalid_request_error")
+    let is_invalid_request = |error: &RawValue| {
+        serde_json::from_str::<Value>(error.get()).is_ok_and(|value| value["error"]["type"] == "invalid_request_error")
     };
     let (status, body) = match response {
         Reply { status_code: Some(status @ (200 | 400 | 413 | 422)), body: Some(body), .. } => (status, body),
         Reply { status_code: None, body: Some(body), .. } => (200, body),
-        Reply { status_code: None, error: Some(error), .. } if is_wrong(error) => (400, error),
+        Reply { status_code: None, error: Some(error), .. } if is_invalid_request(error) => (400, error),
         _ => return None,
     };
     Some((custom_id.parse().ok()?, (StatusCode::from_u16(status).ok()?, Bytes::copy_from_slice(body.get().as_bytes()))))

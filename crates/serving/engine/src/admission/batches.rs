@@ -13,7 +13,7 @@ use std::time::Duration;
 use store::batches::Batch;
 use store::identity::{Caller, SessionTerms};
 
-/// Batch lines leave `1 / FREE_PART` of a caller's concurrency limit free.
+/// Batch lines leave `1 / HEADROOM_DIVISOR` of a caller's concurrency limit free.
 const HEADROOM_DIVISOR: u64 = 4;
 
 /// The suffix that is appended to a model's name to form the name of its batch service pool.
@@ -51,8 +51,8 @@ impl Admission {
     /// Finds or starts the session of a batch.
     ///
     /// # Errors
-    /// Returns the same errors as [`Self::resolve_session`]. Also returns [`Rejection::SessionEnded`] if the API key cannot start
-    /// another session today.
+    /// Returns the same errors as [`Self::resolve_session`]. Also returns [`Rejection::SessionEnded`] if the API key
+    /// cannot start another session today.
     pub async fn batch_session(&self, caller: &Caller, batch: &Batch) -> Result<Option<Session>, Rejection> {
         let terms = &batch.terms;
         let name = batch.name();
@@ -64,12 +64,12 @@ impl Admission {
         };
         let terms = caller.session.unwrap_or_else(|| SessionTerms::for_batch(caller.versions));
         let session = self.resolve_session(caller.key_id, terms, &named).await?;
-        let own = Scope::session(caller.key_id, super::sessions::hash(&name));
-        if session.as_ref().is_some_and(|session| session.tenants.first().is_none_or(|first| first.scope != own)) {
-            let why = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
+        let scope = Scope::session(caller.key_id, super::sessions::hash(&name));
+        if session.as_ref().is_some_and(|session| session.tenants.first().is_none_or(|first| first.scope != scope)) {
+            let reason = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
                 again tomorrow, or ask an administrator to raise `sessions_per_day`."
                 .to_owned();
-            return Err(Rejection::SessionEnded { name: name.into(), why });
+            return Err(Rejection::SessionEnded { name: name.into(), why: reason });
         }
         Ok(session)
     }
@@ -84,12 +84,12 @@ impl Admission {
         let has_room = |state: &State, limits: &TenantLimits| {
             let Some(view) = state.tenant_view(limits.scope, now) else { return true };
             let mut buckets = [view.requests, view.tokens, view.input_tokens, view.output_tokens].into_iter().flatten();
-            let for_lines = |most: u64| (most - most.div_ceil(HEADROOM_DIVISOR)).max(1);
+            let batch_share = |limit: u64| (limit - limit.div_ceil(HEADROOM_DIVISOR)).max(1);
             let mut quotas = hard_quotas(limits).filter_map(|(kind, _)| state.quota_headroom(limits, kind));
             buckets
                 .all(|bucket| bucket.level + bucket.outstanding >= (bucket.limit.burst / 2 + 1).min(bucket.limit.burst))
-                && limits.concurrent.is_none_or(|most| view.permits < for_lines(most))
-                && quotas.all(|room| room.held <= room.free())
+                && limits.concurrent.is_none_or(|limit| view.permits < batch_share(limit))
+                && quotas.all(|headroom| headroom.held <= headroom.free())
         };
         tenants.is_empty() || leader.with_state(|state| tenants.iter().all(|limits| has_room(state, limits)))
     }
@@ -97,19 +97,19 @@ impl Admission {
     /// Returns the tightest of the tenants' budgets and the amount that it allows within `time`, including resets.
     /// Returns `None` if there is no budget.
     pub fn budget_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
-        let of_budget = |limits: &TenantLimits, kind: QuotaKind, most: u64| {
-            let room = self.quota_headroom(limits, kind)?;
-            let anew_in = match self.quota_rejection(limits.scope, kind, room.renewed, Shortfall { left: 0, needed: 0 })
-            {
-                Rejection::Tenant { retry_after, .. } => Some(retry_after),
-                _ => None,
-            };
-            let windows = anew_in.map_or(0, |anew_in| count_resets(kind.window(), anew_in, time));
-            Some((limits.scope, room.unused.saturating_add(most.saturating_mul(windows))))
+        let available_budget = |limits: &TenantLimits, kind: QuotaKind, limit: u64| {
+            let headroom = self.quota_headroom(limits, kind)?;
+            let resets_in =
+                match self.quota_rejection(limits.scope, kind, headroom.renewed, Shortfall { left: 0, needed: 0 }) {
+                    Rejection::Tenant { retry_after, .. } => Some(retry_after),
+                    _ => None,
+                };
+            let windows = resets_in.map_or(0, |resets_in| count_resets(kind.window(), resets_in, time));
+            Some((limits.scope, headroom.unused.saturating_add(limit.saturating_mul(windows))))
         };
         let budgets = tenants.iter().flat_map(|limits| {
-            let of_money = hard_quotas(limits).filter(|(kind, _)| kind.unit() == QuotaUnit::Money);
-            of_money.filter_map(move |(kind, most)| of_budget(limits, kind, most))
+            let budget_quotas = hard_quotas(limits).filter(|(kind, _)| kind.unit() == QuotaUnit::Money);
+            budget_quotas.filter_map(move |(kind, limit)| available_budget(limits, kind, limit))
         });
         budgets.min_by_key(|(_, money)| *money)
     }
@@ -120,8 +120,8 @@ fn hard_quotas(limits: &TenantLimits) -> impl Iterator<Item = (QuotaKind, u64)> 
     limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, limit)| (kind, limit.most))
 }
 
-/// Returns the number of times that a quota window resets within `time`, if the first reset is after `first_in`.
-fn count_resets(window: QuotaWindow, first_in: Duration, time: Duration) -> u64 {
+/// Returns the number of times that a quota window resets within `time`, if the first reset is after `first_reset_in`.
+fn count_resets(window: QuotaWindow, first_reset_in: Duration, time: Duration) -> u64 {
     let hours = match window {
         QuotaWindow::Hour => 1,
         QuotaWindow::Day => 24,
@@ -129,7 +129,7 @@ fn count_resets(window: QuotaWindow, first_in: Duration, time: Duration) -> u64 
         QuotaWindow::Month => 28 * 24,
         QuotaWindow::Total => return 0,
     };
-    time.checked_sub(first_in).map_or(0, |rest| 1 + rest.as_secs() / (hours * 3_600))
+    time.checked_sub(first_reset_in).map_or(0, |rest| 1 + rest.as_secs() / (hours * 3_600))
 }
 
 #[cfg(test)]

@@ -23,11 +23,11 @@ impl Admission {
     /// caller's limits.
     pub fn limit_for_rejection(
         &self,
-        refusal: &Rejection,
+        rejection: &Rejection,
         pools: &[Arc<str>],
         tenants: &[TenantLimits],
     ) -> Option<(ReachedLimit, RejectionDetails)> {
-        match *refusal {
+        match *rejection {
             Rejection::QueueFull { dimension, .. }
             | Rejection::QueueTimeout { dimension, .. }
             | Rejection::NeverFits { dimension, of: LimitOwner::Model, .. } => {
@@ -45,10 +45,11 @@ impl Admission {
         }
     }
 
-    /// Returns the limits that apply to `scope`. A schedule or a recent change can override the request's `own` copy.
-    pub(crate) fn active_limits(&self, scope: Scope, own: Option<&TenantLimits>) -> Option<TenantLimits> {
+    /// Returns the limits that apply to `scope`. A schedule or a recent change can override the request's
+    /// `request_limits` copy.
+    pub(crate) fn active_limits(&self, scope: Scope, request_limits: Option<&TenantLimits>) -> Option<TenantLimits> {
         let known = || self.shared.as_ref()?.leader()?.with_state(|state| state.tenant_limits(scope));
-        newest_limits(known().as_ref(), own)
+        newest_limits(known().as_ref(), request_limits)
     }
 
     fn binding_tenant_limit(
@@ -60,17 +61,20 @@ impl Admission {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
         let (known, view) = leader.with_state(|state| (state.tenant_limits(scope), state.tenant_view(scope, now)));
-        let met = match newest_limits(known.as_ref(), tenants.iter().find(|limits| limits.scope == scope)) {
+        let reached = match newest_limits(known.as_ref(), tenants.iter().find(|limits| limits.scope == scope)) {
             Some(limits) => ReachedLimit::for_tenant(&limits, dimension),
             None => ReachedLimit::unknown(scope.into(), dimension),
         };
         let quota = view.iter().flat_map(|view| &view.quotas).find(|quota| Dimension::Quota(quota.kind) == dimension);
-        let (used, held) = quota.map_or((0, 0), |quota| (quota.used, quota.pending));
-        Some((met, RejectionDetails { used, held, ..RejectionDetails::default() }))
+        let (used, reserved) = quota.map_or((0, 0), |quota| (quota.used, quota.pending));
+        Some((reached, RejectionDetails { used, held: reserved, ..RejectionDetails::default() }))
     }
 }
 
 /// Returns the ledger's limits, unless the request carries a newer version.
-fn newest_limits(known: Option<&TenantLimits>, own: Option<&TenantLimits>) -> Option<TenantLimits> {
-    known.filter(|known| own.is_none_or(|own| !own.is_newer_than(known.version))).or(own).copied()
+fn newest_limits(known: Option<&TenantLimits>, request_limits: Option<&TenantLimits>) -> Option<TenantLimits> {
+    known
+        .filter(|known| request_limits.is_none_or(|request_limits| !request_limits.is_newer_than(known.version)))
+        .or(request_limits)
+        .copied()
 }

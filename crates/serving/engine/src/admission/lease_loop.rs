@@ -57,9 +57,9 @@ impl SharedAdmission {
     /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
     /// the process's capacity.
     fn is_fenced(&self) -> bool {
-        let (Some(leader), who) = (self.leader(), self.lock().holder.lease_id()) else { return false };
-        let now = leader.with_state(|state| (state.node_status(who.node), state.lease_id(who.node)));
-        let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == who.incarnation);
+        let (Some(leader), lease_id) = (self.leader(), self.lock().holder.lease_id()) else { return false };
+        let now = leader.with_state(|state| (state.node_status(lease_id.node), state.lease_id(lease_id.node)));
+        let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == lease_id.incarnation);
         if is_fenced {
             leader
                 .group()

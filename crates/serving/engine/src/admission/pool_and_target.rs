@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout for the second admission while the first is held. It is part of the time between admission and sending,
-/// so it cannot grow with distance.
+/// so it cannot grow with network latency.
 const SECOND_ADMISSION_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// The targets that a request can be sent to.
@@ -35,41 +35,41 @@ impl Admission {
     /// Returns a [`Rejection`] if the request is rejected.
     pub async fn admit_with_target(
         &self,
-        ask: AdmissionRequest,
+        admission_request: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
         if let Some(shared) = &self.shared
             && let Some(round_trip) = shared.round_trip()
         {
-            return Box::pin(self.admit_together(shared, round_trip, ask, targets)).await;
+            return Box::pin(self.admit_together(shared, round_trip, admission_request, targets)).await;
         }
-        let began = Instant::now();
-        let until = Instant::now() + ask.max_wait;
+        let started_at = Instant::now();
+        let until = Instant::now() + admission_request.max_wait;
         let mut target_first = false;
         let mut has_waited = false;
         loop {
             let max_wait = until.saturating_duration_since(Instant::now());
-            let of_pool = AdmissionRequest { max_wait, ..ask.clone() };
-            let Some(pool) = targets.own_pool() else { return self.admit(of_pool).await };
-            let of_target = target_request(pool, &of_pool);
-            let (first, second) = if target_first { (of_target, of_pool) } else { (of_pool, of_target) };
+            let pool_request = AdmissionRequest { max_wait, ..admission_request.clone() };
+            let Some(pool) = targets.own_pool() else { return self.admit(pool_request).await };
+            let of_target = target_request(pool, &pool_request);
+            let (first, second) = if target_first { (of_target, pool_request) } else { (pool_request, of_target) };
             let first = self.admit(first).await?;
             let second =
                 self.admit(AdmissionRequest { max_wait: SECOND_ADMISSION_TIMEOUT.min(max_wait), ..second }).await;
-            let refusal = match second {
+            let rejection = match second {
                 Ok(second) => {
                     let (pool, target) = if target_first { (second, first) } else { (first, second) };
-                    return Ok(pool.combine(target, has_waited.then(|| began.elapsed())));
+                    return Ok(pool.combine(target, has_waited.then(|| started_at.elapsed())));
                 }
-                Err(refusal) => refusal,
+                Err(rejection) => rejection,
             };
             drop(first);
             has_waited = true;
             if !target_first && targets.try_next() {
                 continue;
             }
-            if matches!(refusal, Rejection::Tenant { .. } | Rejection::Held { .. } | Rejection::NeverFits { .. }) {
-                return Err(refusal);
+            if matches!(rejection, Rejection::Tenant { .. } | Rejection::Held { .. } | Rejection::NeverFits { .. }) {
+                return Err(rejection);
             }
             target_first = !target_first;
         }
@@ -80,16 +80,16 @@ impl Admission {
         &self,
         shared: &Arc<SharedAdmission>,
         round_trip: Duration,
-        ask: AdmissionRequest,
+        admission_request: AdmissionRequest,
         targets: &mut impl AlternativeTargets,
     ) -> Result<AdmissionPermit, Rejection> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let remaining = || {
-            let elapsed = began.elapsed();
+            let elapsed = started_at.elapsed();
             AdmissionRequest {
-                max_wait: ask.max_wait.saturating_sub(elapsed),
-                waited: ask.waited + elapsed,
-                ..ask.clone()
+                max_wait: admission_request.max_wait.saturating_sub(elapsed),
+                waited: admission_request.waited + elapsed,
+                ..admission_request.clone()
             }
         };
         // Admissions that expired or have no counterpart.
@@ -156,7 +156,7 @@ impl Admission {
                 continue;
             };
             let (pool, target) = if is_pool_early { (early, late) } else { (late, early) };
-            return Ok(combine_permits(pool, target, has_queued, began));
+            return Ok(combine_permits(pool, target, has_queued, started_at));
         }
     }
 }
@@ -180,7 +180,7 @@ fn combine_permits(
 }
 
 /// Returns the same request for the pool of its target. The caller's limits are charged once, with the model's pool.
-fn target_request(pool: Arc<str>, of_pool: &AdmissionRequest) -> AdmissionRequest {
-    let request = Request { tenants: Arc::new([]), ..of_pool.request.clone() };
-    AdmissionRequest { pool, request, ..of_pool.clone() }
+fn target_request(pool: Arc<str>, pool_request: &AdmissionRequest) -> AdmissionRequest {
+    let request = Request { tenants: Arc::new([]), ..pool_request.request.clone() };
+    AdmissionRequest { pool, request, ..pool_request.clone() }
 }

@@ -16,10 +16,10 @@ use tokio::time::Instant;
 /// are added to it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The remaining capacity is reported only when it is below `1 / NEAR_ITS_END` of the limit.
+/// The remaining capacity is reported only when it is below `1 / LOW_CAPACITY_DIVISOR` of the limit.
 const LOW_CAPACITY_DIVISOR: u64 = 8;
 
-/// The ledger may overestimate the remaining capacity by `1 / NOT_WORTH_REPORTING` of the limit.
+/// The ledger may overestimate the remaining capacity by `1 / TOLERANCE_DIVISOR` of the limit.
 ///
 /// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
 /// refill that accrued in the meantime.
@@ -40,22 +40,22 @@ impl Admission {
     ///
     /// After a rejection, this function waits for the ledger to record the report, provided that there is a leader. The
     /// next request then waits until the provider accepts requests again.
-    pub(crate) async fn report_provider(&self, pool: &Arc<str>, request_max: Duration, said: ProviderReport) {
+    pub(crate) async fn report_provider(&self, pool: &Arc<str>, request_max: Duration, observed: ProviderReport) {
         let Some(shared) = self.shared.as_ref().filter(|_| self.waits_for_providers()) else { return };
         let Some(leader) = shared.leader() else { return };
         let now = leader.stamp();
         let Some(report) =
-            leader.with_state(|state: &State| unreported_changes(said, state.provider_limits(pool, now)))
+            leader.with_state(|state: &State| unreported_changes(observed, state.provider_limits(pool, now)))
         else {
             return;
         };
-        let is_refusal = report.rest_us.is_some();
-        if !is_refusal && !shared.reported_providers.is_due(pool, Instant::now()) {
+        let is_rejection = report.rest_us.is_some();
+        if !is_rejection && !shared.reported_providers.is_due(pool, Instant::now()) {
             return;
         }
         let request_us_max = u64::try_from(request_max.as_micros()).unwrap_or(u64::MAX);
         let reported = propose(shared.clone(), Op::HearProvider { pool: pool.clone(), request_us_max, report });
-        if is_refusal {
+        if is_rejection {
             // Without a leader nothing is admitted anyway.
             let _ = tokio::time::timeout(REPORT_TIMEOUT + 3 * shared.round_trip().unwrap_or_default(), reported).await;
         } else {
@@ -74,21 +74,21 @@ async fn propose(shared: Arc<SharedAdmission>, op: Op) {
 
 /// Returns the limits and remaining capacities in a provider's report that are new to the ledger, if there are any.
 fn unreported_changes(
-    said: ProviderReport,
+    observed: ProviderReport,
     known: ByRate<(Option<BucketLimit>, Option<u64>)>,
 ) -> Option<ProviderReport> {
-    let named = said.limits.rates();
+    let named = observed.limits.rates();
     let limits = std::array::from_fn(|kind| named[kind].filter(|limit| known[kind].0 != Some(*limit)));
     // A rejection shows that the ledger overestimated the remaining capacity, so no difference is tolerated.
-    let tolerated = |most: u64| if said.rest_us.is_some() { 0 } else { most / TOLERANCE_DIVISOR };
+    let tolerance = |burst: u64| if observed.rest_us.is_some() { 0 } else { burst / TOLERANCE_DIVISOR };
     let left = std::array::from_fn(|kind| {
-        let left = said.left[kind]?;
-        let most = named[kind]?.burst;
-        let is_near_its_end = left < most / LOW_CAPACITY_DIVISOR;
-        let is_new = known[kind].1.is_none_or(|level| level > left.saturating_add(tolerated(most)));
-        (is_near_its_end && is_new).then_some(left)
+        let left = observed.left[kind]?;
+        let burst = named[kind]?.burst;
+        let is_low = left < burst / LOW_CAPACITY_DIVISOR;
+        let is_new = known[kind].1.is_none_or(|level| level > left.saturating_add(tolerance(burst)));
+        (is_low && is_new).then_some(left)
     });
-    let report = ProviderReport { limits: said.limits.with_rates(limits), left, ..said };
+    let report = ProviderReport { limits: observed.limits.with_rates(limits), left, ..observed };
     (report != ProviderReport::default()).then_some(report)
 }
 

@@ -16,15 +16,15 @@ impl Admission {
     /// Builds the rejection for a quota that has too little left until it resets.
     pub fn quota_rejection(&self, scope: Scope, kind: QuotaKind, renewed: Retry, lacking: Shortfall) -> Rejection {
         let dimension = Dimension::Quota(kind);
-        let mut refusal = match &self.shared {
+        let mut rejection = match &self.shared {
             Some(shared) => shared.rejection(scope, dimension, renewed, Duration::ZERO),
             None => {
                 Rejection::Tenant { scope, dimension, retry_after: Duration::from_secs(1), most: None, shortfall: None }
             }
         };
-        if let Rejection::Tenant { shortfall, .. } = &mut refusal {
+        if let Rejection::Tenant { shortfall, .. } = &mut rejection {
             *shortfall = Some(lacking);
         }
-        refusal
+        rejection
     }
 }

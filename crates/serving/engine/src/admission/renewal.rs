@@ -27,7 +27,7 @@ impl ExpiredAdmission {
             if let Some((_, ticket)) = admitted.held.take() {
                 holder.release(ticket);
             }
-            next = admitted.of_target.take().map(|of_target| *of_target);
+            next = admitted.of_target.take().map(|target_permit| *target_permit);
         }
     }
 }

@@ -39,7 +39,8 @@ impl Admission {
     /// Finds or starts the session of a request.
     ///
     /// # Errors
-    /// Returns [`Rejection::SessionEnded`] if the session has ended, and [`Rejection::Unavailable`] if there is no leader.
+    /// Returns [`Rejection::SessionEnded`] if the session has ended, and [`Rejection::Unavailable`] if there is no
+    /// leader.
     pub async fn resolve_session(
         &self,
         key: [u8; 16],
@@ -57,32 +58,34 @@ impl Admission {
             return Err(Rejection::UpgradePending);
         }
         let day = leader.with_state(State::windows).day;
-        let of_day = Scope::session(key, [0; 8]).shared_session(day);
-        let scope = named.name.as_ref().map_or(of_day, |name| Scope::session(key, hash(name)));
+        let day_scope = Scope::session(key, [0; 8]).shared_session(day);
+        let scope = named.name.as_ref().map_or(day_scope, |name| Scope::session(key, hash(name)));
         let parent = named.parent.as_ref().map(|name| Scope::session(key, hash(name)));
         let name = named.name.clone().unwrap_or_else(|| "shared".into());
-        let ended = |name: &Arc<str>| Rejection::SessionEnded {
+        let ended_rejection = |name: &Arc<str>| Rejection::SessionEnded {
             name: name.clone(),
             why: "has ended, and its name cannot be reused. Use a different session name.".to_owned(),
         };
 
-        let asked = |limits: TenantLimits| with_requested_limits(limits, named);
-        let shared_limits = terms.limits(of_day);
+        let with_requested = |limits: TenantLimits| with_requested_limits(limits, named);
+        let shared_limits = terms.limits(day_scope);
         let mut chain = match leader.with_state(|state| lookup_session(state, scope)) {
             SessionLookup::Begun(chain) => chain,
-            SessionLookup::Ended => return Err(ended(&name)),
+            SessionLookup::Ended => return Err(ended_rejection(&name)),
             SessionLookup::New => {
                 let parents = match parent.map(|parent| leader.with_state(|state| lookup_session(state, parent))) {
                     None => Vec::new(),
                     Some(SessionLookup::Begun(chain)) => chain,
-                    Some(SessionLookup::Ended) => return Err(ended(named.parent.as_ref().unwrap_or(&name))),
+                    Some(SessionLookup::Ended) => return Err(ended_rejection(named.parent.as_ref().unwrap_or(&name))),
                     Some(SessionLookup::New) => {
                         let start = SessionStart {
                             name: named.parent.clone().unwrap_or_default(),
                             ..session_start_params(key, terms)
                         };
-                        let parent = parent.unwrap_or(of_day);
-                        start_session(leader, shared_limits, terms.limits(parent), start).await?.unwrap_or(vec![of_day])
+                        let parent = parent.unwrap_or(day_scope);
+                        start_session(leader, shared_limits, terms.limits(parent), start)
+                            .await?
+                            .unwrap_or(vec![day_scope])
                     }
                 };
                 let parent = parents.first().copied();
@@ -93,22 +96,24 @@ impl Admission {
                     cost_nano_usd: named.cost_nano_usd,
                     ..session_start_params(key, terms)
                 };
-                let may_begin = scope == of_day
+                let may_start = scope == day_scope
                     || leader.with_state(|state| state.can_start_session(scope, parent.is_some(), terms.per_day));
-                let begun = if may_begin {
-                    start_session(leader, shared_limits, asked(terms.limits(scope)), own).await?
+                let started = if may_start {
+                    start_session(leader, shared_limits, with_requested(terms.limits(scope)), own).await?
                 } else {
                     None
                 };
-                match begun {
+                match started {
                     Some(own) => own.into_iter().chain(parents).collect(),
-                    None if parents.is_empty() => vec![of_day],
+                    None if parents.is_empty() => vec![day_scope],
                     None => parents,
                 }
             }
         };
         chain.dedup();
-        let limits = chain.iter().map(|&of| if of == scope { asked(terms.limits(of)) } else { terms.limits(of) });
+        let limits = chain.iter().map(|&member_scope| {
+            if member_scope == scope { with_requested(terms.limits(member_scope)) } else { terms.limits(member_scope) }
+        });
         let tenants = leader.with_state(|state| limits.map(|limits| active_limits(state, limits)).collect());
         Ok(Some(Session { name, terms, tenants }))
     }

@@ -39,8 +39,15 @@ impl Shares {
     /// Returns an error if the file cannot be read or written, or is corrupt.
     pub(super) fn open(dir: PathBuf, node: NodeId) -> io::Result<Self> {
         let within = u64::try_from(LEADER_WAIT_TIMEOUT.as_micros()).unwrap_or(u64::MAX);
-        let asks_until = BootTime(clock_now().0.saturating_add(within));
-        Ok(Self { own: OwnShares::load(&dir)?, dir, node, done: None, is_in_force: false, asks_until })
+        let ledger_wait_until = BootTime(clock_now().0.saturating_add(within));
+        Ok(Self {
+            own: OwnShares::load(&dir)?,
+            dir,
+            node,
+            done: None,
+            is_in_force: false,
+            asks_until: ledger_wait_until,
+        })
     }
 
     /// Applies the shares on disk to the lease holder.
@@ -57,13 +64,13 @@ impl Shares {
 
     /// Updates the node's shares from the ledger. Uses the shares on disk while the ledger is unavailable.
     pub(super) async fn refresh(&mut self, shared: &SharedAdmission) {
-        let begins = !self.is_in_force;
-        if begins && !shared.is_up() && clock_now() < self.asks_until {
+        let is_first_refresh = !self.is_in_force;
+        if is_first_refresh && !shared.is_up() && clock_now() < self.asks_until {
             return;
         }
         self.is_in_force = true;
         self.apply_ledger_changes(shared).await;
-        if begins {
+        if is_first_refresh {
             self.apply_stored(shared);
         }
     }
@@ -72,34 +79,34 @@ impl Shares {
     async fn apply_ledger_changes(&mut self, shared: &SharedAdmission) {
         let Some(leader) = shared.leader() else { return };
         let fresh = self.own.pools_version > 0 || shared.is_up();
-        let (version, of_ledger) = leader.with_state(|state| {
+        let (version, from_ledger) = leader.with_state(|state| {
             let version = state.pools_version();
             let is_new = fresh && version >= self.own.pools_version && self.done != Some(version);
             (version, if is_new { ledger_pools(state, self.node) } else { Vec::new() })
         });
-        if of_ledger.is_empty() {
+        if from_ledger.is_empty() {
             return;
         }
-        let (pools, all_fit) = self.pools_to_store(shared, &of_ledger);
+        let (pools, all_fit) = self.pools_to_store(shared, &from_ledger);
         if pools != self.own.pools && !self.write(shared, version, pools).await {
             return;
         }
         let owned = self.owned_shares();
-        let kept = of_ledger
+        let kept = from_ledger
             .iter()
-            .filter(|of_ledger| owned.get(&of_ledger.pool.id).copied().flatten() == of_ledger.pool.share);
-        let kept = kept.filter_map(|of_ledger| Some((of_ledger.pool.id, of_ledger.version?))).collect();
+            .filter(|from_ledger| owned.get(&from_ledger.pool.id).copied().flatten() == from_ledger.pool.share);
+        let kept = kept.filter_map(|from_ledger| Some((from_ledger.pool.id, from_ledger.version?))).collect();
         shared.with_state(|state| state.holder.set_persisted_shares(kept));
         self.done = all_fit.then_some(version);
     }
 
     /// Returns the pools to write to disk, and whether they include all of the ledger's changes. A share with fewer
     /// permits than are currently in use is deferred.
-    fn pools_to_store(&self, shared: &SharedAdmission, of_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
+    fn pools_to_store(&self, shared: &SharedAdmission, from_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
         let mut all_fit = true;
         let owned = self.owned_shares();
         let mut pools = Vec::new();
-        for PoolFromLedger { pool, .. } in of_ledger {
+        for PoolFromLedger { pool, .. } in from_ledger {
             let before = owned.get(&pool.id).copied().flatten();
             let fits = before == pool.share || shared.lock().holder.prepare_share(clock_now(), pool.id, pool.share);
             all_fit &= fits;

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::usage::{Journal, PreviousRun};
 
-/// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot
-/// affect it.
+/// The retry interval for announcing the node while there is no leader. It starts after a failure, so network latency
+/// cannot affect it.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The admission settings of this node.
@@ -51,7 +51,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Creates options from the configuration. The caller must fill in `node` and `life`.
+    /// Creates options from the configuration. The caller must fill in `node` and `start_number`.
     pub fn from_config(config: &Config) -> Self {
         let scheduling = &config.scheduling;
         let discipline = match scheduling.policy {
@@ -85,7 +85,7 @@ impl Options {
 pub fn seeds(config: &Config) -> impl Iterator<Item = PoolSeed> + '_ {
     let scheduling = &config.scheduling;
     config.pools().flat_map(move |(name, pool)| {
-        let of_pool = PoolSeed {
+        let pool_seed = PoolSeed {
             name: name.into(),
             limits: scheduling.capacity_model.enforced_limits(pool.limits()),
             context: Some(pool.max_context_length).filter(|&context| context > 0),
@@ -96,10 +96,10 @@ pub fn seeds(config: &Config) -> impl Iterator<Item = PoolSeed> + '_ {
         let of_target = |target: &Target| {
             let name = target.own_pool(name)?.into();
             let limits = scheduling.capacity_model.enforced_limits(target.limits());
-            Some(PoolSeed { name, limits, context: None, is_target: true, ..of_pool.clone() })
+            Some(PoolSeed { name, limits, context: None, is_target: true, ..pool_seed.clone() })
         };
-        let of_targets: Vec<PoolSeed> = pool.targets.iter().filter_map(of_target).collect();
-        std::iter::once(of_pool).chain(of_targets)
+        let target_seeds: Vec<PoolSeed> = pool.targets.iter().filter_map(of_target).collect();
+        std::iter::once(pool_seed).chain(target_seeds)
     })
 }
 
@@ -336,7 +336,7 @@ async fn propose(leader: &Leader, ops: Vec<Op>) -> Result<Vec<Outcome>, StartErr
     loop {
         match leader.propose(ops.clone()).await {
             Ok(outcomes) => return Ok(outcomes),
-            Err(ProposeError::Stopped(why)) => return Err(StartError::Ledger(why)),
+            Err(ProposeError::Stopped(reason)) => return Err(StartError::Ledger(reason)),
             Err(ProposeError::NotLeader { .. } | ProposeError::Indeterminate) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }

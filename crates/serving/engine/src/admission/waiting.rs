@@ -282,9 +282,9 @@ impl SharedAdmission {
     }
 
     /// Builds the rejection for a tenant's limit, with the time until a retry might succeed.
-    pub(crate) fn rejection(&self, scope: Scope, dimension: Dimension, retry: Retry, in_: Duration) -> Rejection {
+    pub(crate) fn rejection(&self, scope: Scope, dimension: Dimension, retry: Retry, delay: Duration) -> Rejection {
         let retry_after = match retry {
-            Retry::At(_) => in_.max(Duration::from_millis(1)),
+            Retry::At(_) => delay.max(Duration::from_millis(1)),
             Retry::NextDay | Retry::NextMonth | Retry::NextWeek | Retry::Quarter(_) => {
                 self.calendar.time_until_reset(retry, clock::wall_us()).unwrap_or(Duration::from_secs(60))
             }
@@ -294,8 +294,8 @@ impl SharedAdmission {
                 return Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) };
             }
             Retry::OnRelease | Retry::Ended => Duration::from_secs(1),
-            Retry::Never(most) => {
-                return Rejection::NeverFits { dimension, most, of: LimitOwner::Caller(scope), oversize: None };
+            Retry::Never(limit) => {
+                return Rejection::NeverFits { dimension, most: limit, of: LimitOwner::Caller(scope), oversize: None };
             }
         };
         Rejection::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
@@ -341,13 +341,13 @@ impl SharedAdmission {
     /// Loads the pools' limits from this node's copy of the ledger if they have changed.
     pub fn reload_pools(&self) {
         let Some(leader) = self.leader() else { return };
-        let (known, least) = {
+        let (known, version_min) = {
             let state = self.lock();
             (state.pools_version, state.pools_version_min)
         };
         let pools = leader.with_state(|state| {
             let version = state.pools_version();
-            let is_new = known != Some(version) && version >= least;
+            let is_new = known != Some(version) && version >= version_min;
             is_new.then(|| (version, state.last_applied().index, state.pools(state.stamp())))
         });
         let Some((version, index, pools)) = pools else { return };

@@ -15,14 +15,14 @@ const CACHE_WAIT_ALLOWANCE: Duration = Duration::from_secs(1);
 pub(super) fn preferred_targets(
     pool: &Pool,
     conversation: Conversation,
-    (turn, streamed, now): (usize, bool, Instant),
+    (position, streamed, now): (usize, bool, Instant),
 ) -> [Option<usize>; 2] {
     let Some(number) = home(pool, conversation) else { return [None; 2] };
     let home = &pool.targets[number];
     // If the target has no recent responses, one request has to measure its latency.
     let wait = home.responsiveness.expected_wait(streamed, now).filter(|wait| *wait > CACHE_WAIT_ALLOWANCE);
-    let quicker = wait.and_then(|wait| {
-        pool.rotation(turn).find(|&other| {
+    let faster = wait.and_then(|wait| {
+        pool.rotation(position).find(|&other| {
             let target = &pool.targets[other];
             // A conversation's reasoning blocks are signed for one provider account.
             let is_like = other != number && target.account == home.account && !target.is_marketplace();
@@ -33,7 +33,7 @@ pub(super) fn preferred_targets(
             is_like && elsewhere().is_some_and(|elsewhere| is_worth_leaving(wait, elsewhere))
         })
     });
-    [quicker, Some(number)]
+    [faster, Some(number)]
 }
 
 /// Returns whether a conversation should leave its home target, given the expected waits at home and elsewhere.

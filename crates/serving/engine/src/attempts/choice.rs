@@ -42,8 +42,9 @@ struct CandidateState {
 
 impl CandidateState {
     /// Returns the target's rank, or `None` if the target must not be called.
-    fn rank(self, needs: TargetRequirements) -> Option<Rank> {
-        let may_wait = self.rest.is_none_or(|rest| needs.waits_here.is_some_and(|most| rest.lasts <= most));
+    fn rank(self, requirements: TargetRequirements) -> Option<Rank> {
+        let may_wait =
+            self.rest.is_none_or(|rest| requirements.waits_here.is_some_and(|max_wait| rest.lasts <= max_wait));
         match (self.was_called, self.rest) {
             (false, _) if self.is_silent => Some(Rank::Silent),
             (false, None) => Some(Rank::Fresh),
@@ -60,7 +61,7 @@ impl Attempts {
         &mut self,
         pool: &Pool,
         routing_policy: &RoutingPolicy,
-        needs: TargetRequirements,
+        requirements: TargetRequirements,
     ) -> Option<ChosenTarget> {
         if let Some(target) = self.only.clone() {
             let is_open = self.unfit.is_empty() && !self.has_called();
@@ -76,29 +77,32 @@ impl Attempts {
         let retries = &routing_policy.retries;
         let is_retry = self.has_called();
         let too_late = self.deadline.is_some_and(|deadline| now >= deadline);
-        let waits_again = self.refused_by.filter(|_| needs.waits_here.is_some() && self.refused <= REQUEUES_MAX);
-        if too_late || is_retry && waits_again.is_none() && self.retries >= retries.max {
+        let requeue_target =
+            self.refused_by.filter(|_| requirements.waits_here.is_some() && self.refused <= REQUEUES_MAX);
+        if too_late || is_retry && requeue_target.is_none() && self.retries >= retries.max {
             return None;
         }
         let is_last_resort = !is_retry && self.fallback.as_slice().is_empty();
         let mut best = None::<(Rank, usize, Duration)>;
-        let mut silent = None;
-        for number in self.order(pool, now) {
-            let Some(standing) = self.candidate_state(pool, number, routing_policy, needs, now) else { continue };
-            let standing = CandidateState { may_go_back: waits_again == Some(number), ..standing };
-            let Some(rank) = standing.rank(needs) else { continue };
-            let rest = standing.rest.map_or(Duration::ZERO, |rest| rest.lasts);
-            let (may_go, wait) = match rank {
+        let mut unresponsive = None;
+        for index in self.order(pool, now) {
+            let Some(candidate) = self.candidate_state(pool, index, routing_policy, requirements, now) else {
+                continue;
+            };
+            let candidate = CandidateState { may_go_back: requeue_target == Some(index), ..candidate };
+            let Some(rank) = candidate.rank(requirements) else { continue };
+            let rest = candidate.rest.map_or(Duration::ZERO, |rest| rest.lasts);
+            let (may_call, wait) = match rank {
                 Rank::Fresh | Rank::BackInQueue => (true, Duration::ZERO),
                 Rank::SameAgain => {
-                    let may_go = self.again < retries.same_target_max && rest <= retries.backoff_max;
-                    (may_go, rest.max(retries.backoff(self.again)))
+                    let may_call = self.again < retries.same_target_max && rest <= retries.backoff_max;
+                    (may_call, rest.max(retries.backoff(self.again)))
                 }
                 Rank::Resting | Rank::Silent => (is_last_resort, Duration::ZERO),
             };
-            silent = silent.or((rank == Rank::Silent).then_some(number));
-            if may_go && best.is_none_or(|(known, ..)| rank < known) {
-                best = Some((rank, number, wait));
+            unresponsive = unresponsive.or((rank == Rank::Silent).then_some(index));
+            if may_call && best.is_none_or(|(known, ..)| rank < known) {
+                best = Some((rank, index, wait));
             }
             if rank == Rank::Fresh {
                 break;
@@ -107,14 +111,14 @@ impl Attempts {
         let rank = best.map(|(rank, ..)| rank);
         // One request at a time tests an unresponsive target, provided that another target can serve the request
         // afterward. A request with no alternative goes to the unresponsive target as usual.
-        let tries = silent.filter(|_| !is_retry && (rank == Some(Rank::Fresh) || !is_last_resort));
-        let tried = tries.and_then(|number| {
-            let trial = pool.targets[number].responsiveness.try_start_trial(self.streamed, now)?;
-            Some((number, Arc::new(trial)))
+        let trial_candidate = unresponsive.filter(|_| !is_retry && (rank == Some(Rank::Fresh) || !is_last_resort));
+        let started_trial = trial_candidate.and_then(|index| {
+            let trial = pool.targets[index].responsiveness.try_start_trial(self.streamed, now)?;
+            Some((index, Arc::new(trial)))
         });
-        let (number, wait, trial) = match tried {
-            Some((number, trial)) => (number, Duration::ZERO, Some(trial)),
-            None => best.map(|(_, number, wait)| (number, wait, None))?,
+        let (index, wait, trial) = match started_trial {
+            Some((index, trial)) => (index, Duration::ZERO, Some(trial)),
+            None => best.map(|(_, index, wait)| (index, wait, None))?,
         };
         if is_retry && rank != Some(Rank::BackInQueue) && !pool.budget.try_withdraw() {
             return None;
@@ -123,8 +127,8 @@ impl Attempts {
             pool.budget.deposit();
         }
         Some(ChosenTarget {
-            target: pool.targets[number].clone(),
-            number,
+            target: pool.targets[index].clone(),
+            number: index,
             wait,
             has_others: pool.targets.len() > 1,
             trial,
@@ -135,35 +139,40 @@ impl Attempts {
     fn candidate_state(
         &mut self,
         pool: &Pool,
-        number: usize,
+        index: usize,
         routing_policy: &RoutingPolicy,
-        needs: TargetRequirements,
+        requirements: TargetRequirements,
         now: Instant,
     ) -> Option<CandidateState> {
-        let target = &pool.targets[number];
-        if self.unfit.contains(&number) || !self.is_eligible(target, routing_policy, needs) {
+        let target = &pool.targets[index];
+        if self.unfit.contains(&index) || !self.is_eligible(target, routing_policy, requirements) {
             return None;
         }
-        let was_called = self.called.contains(&number) && !self.replicas.has_another;
-        let is_silent = !was_called && self.has_choice(pool) && target.responsiveness.stall_duration(now).is_some();
-        let rest = target.pace.delay(needs.tokens, now);
-        if let (false, false, Some(rest)) = (was_called, is_silent, rest) {
+        let was_called = self.called.contains(&index) && !self.replicas.has_another;
+        let is_unresponsive =
+            !was_called && self.has_choice(pool) && target.responsiveness.stall_duration(now).is_some();
+        let rest = target.pace.delay(requirements.tokens, now);
+        if let (false, false, Some(rest)) = (was_called, is_unresponsive, rest) {
             keep_soonest_retry(&mut self.barred, Error::UpstreamBusy { retry_after: rest.lasts });
         }
-        Some(CandidateState { was_called, may_go_back: false, is_silent, rest })
+        Some(CandidateState { was_called, may_go_back: false, is_silent: is_unresponsive, rest })
     }
 
     /// Returns the targets in the order in which the request tries them: the conversation's home target, the targets of
     /// the same account, and then the rotation.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
-        let turn = *self.turn.get_or_insert_with(|| pool.next_position());
-        let at = (turn, self.streamed, now);
+        let position = *self.turn.get_or_insert_with(|| pool.next_position());
+        let at = (position, self.streamed, now);
         let homes =
             self.conversation.map_or([None; 2], |conversation| affinity::preferred_targets(pool, conversation, at));
         self.seals = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.get(conversation));
-        let account = self.seals.as_ref().map(|seals| seals.of.clone());
-        let is_of_account = move |number: &usize| account.is_some() && pool.targets[*number].account == account;
-        homes.into_iter().flatten().chain(pool.rotation(turn).filter(is_of_account)).chain(pool.rotation(turn))
+        let account = self.seals.as_ref().map(|origin| origin.of.clone());
+        let is_same_account = move |index: &usize| account.is_some() && pool.targets[*index].account == account;
+        homes
+            .into_iter()
+            .flatten()
+            .chain(pool.rotation(position).filter(is_same_account))
+            .chain(pool.rotation(position))
     }
 
     /// Returns another eligible target of the pool that has not been called yet, for use when the chosen target has no
@@ -172,26 +181,26 @@ impl Attempts {
         &mut self,
         pool: &Pool,
         routing_policy: &RoutingPolicy,
-        needs: TargetRequirements,
+        requirements: TargetRequirements,
         chosen: &ChosenTarget,
     ) -> Option<ChosenTarget> {
         let now = Instant::now();
-        let turn = self.turn?;
+        let position = self.turn?;
         self.unfit.push(chosen.number);
-        let number = pool.rotation(turn).find(|number| {
-            let target = &pool.targets[*number];
-            let is_new = !self.unfit.contains(number) && !self.called.contains(number) && !target.is_marketplace();
+        let index = pool.rotation(position).find(|index| {
+            let target = &pool.targets[*index];
+            let is_new = !self.unfit.contains(index) && !self.called.contains(index) && !target.is_marketplace();
             is_new
-                && self.is_eligible(target, routing_policy, needs)
+                && self.is_eligible(target, routing_policy, requirements)
                 && target.responsiveness.stall_duration(now).is_none()
-                && target.pace.delay(needs.tokens, now).is_none()
+                && target.pace.delay(requirements.tokens, now).is_none()
         });
-        if number.is_none() {
+        if index.is_none() {
             self.unfit.pop();
         }
-        number.map(|number| ChosenTarget {
-            target: pool.targets[number].clone(),
-            number,
+        index.map(|index| ChosenTarget {
+            target: pool.targets[index].clone(),
+            number: index,
             wait: Duration::ZERO,
             has_others: true,
             trial: None,
@@ -199,16 +208,21 @@ impl Attempts {
     }
 
     /// Returns whether the target's region, its circuit breaker and the routing mode allow the request.
-    fn is_eligible(&mut self, target: &Target, routing_policy: &RoutingPolicy, needs: TargetRequirements) -> bool {
-        if let Some(outside) = self.region_error(target) {
-            keep_soonest_retry(&mut self.barred, outside);
+    fn is_eligible(
+        &mut self,
+        target: &Target,
+        routing_policy: &RoutingPolicy,
+        requirements: TargetRequirements,
+    ) -> bool {
+        if let Some(region_error) = self.region_error(target) {
+            keep_soonest_retry(&mut self.barred, region_error);
             return false;
         }
-        if let Some(why) = needs.bars_suppliers.filter(|_| target.is_marketplace()) {
-            keep_soonest_retry(&mut self.barred, Error::NoSupplier { why: why.to_owned() });
+        if let Some(reason) = requirements.bars_suppliers.filter(|_| target.is_marketplace()) {
+            keep_soonest_retry(&mut self.barred, Error::NoSupplier { why: reason.to_owned() });
             return false;
         }
-        let is_same = target.wire(needs.wire).is_none_or(|wire| wire == needs.wire);
+        let is_same = target.wire(requirements.wire).is_none_or(|wire| wire == requirements.wire);
         if !routing_policy.mode.allows(is_same) {
             let message = format!(
                 "This model cannot serve requests in this API format. In the gateway's current routing mode, {}. Use \

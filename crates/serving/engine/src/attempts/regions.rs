@@ -35,13 +35,13 @@ impl Attempts {
 }
 
 impl Target {
-    /// Returns whether this target processes requests for the model `asked` in one of `regions`.
+    /// Returns whether this target processes requests for the model `model` in one of `regions`.
     ///
     /// Responses that the gateway generates itself always qualify. Marketplace suppliers are checked individually
     /// elsewhere.
-    pub fn is_in_regions(&self, regions: &[String], asked: &Arc<str>) -> bool {
+    pub fn is_in_regions(&self, regions: &[String], model: &Arc<str>) -> bool {
         let is_named = |region: &str| regions.iter().any(|named| named == region);
         !matches!(self.place, TargetLocation::Http { .. })
-            || self.location.processing_regions(&self.upstream_model(asked)).any(is_named)
+            || self.location.processing_regions(&self.upstream_model(model)).any(is_named)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The reason for a repeat.
+/// The reason for resending a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResendReason {
     /// The admission expired, or the circuit breaker opened, between getting the connection and sending.
@@ -31,28 +31,28 @@ impl ResendReason {
     }
 }
 
-/// The number of times that one request was repeated, by reason.
+/// The number of times that one request was resent, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResendCounts([u8; 5]);
 
 impl ResendCounts {
-    pub fn can_resend(self, why: ResendReason) -> bool {
-        self.0[why as usize] < why.limit()
+    pub fn can_resend(self, reason: ResendReason) -> bool {
+        self.0[reason as usize] < reason.limit()
     }
 
-    /// Returns whether the request was repeated for this reason.
-    pub fn has_resent(self, why: ResendReason) -> bool {
-        self.0[why as usize] > 0
+    /// Returns whether the request was resent for this reason.
+    pub fn has_resent(self, reason: ResendReason) -> bool {
+        self.0[reason as usize] > 0
     }
 
-    pub fn record(&mut self, why: ResendReason) {
-        self.0[why as usize] += 1;
+    pub fn record(&mut self, reason: ResendReason) {
+        self.0[reason as usize] += 1;
     }
 
-    /// Returns the pause before the next repeat. A server that keeps rejecting streams is short of capacity, so the
+    /// Returns the pause before the next resend. A server that keeps rejecting streams is short of capacity, so the
     /// wait doubles.
-    pub fn backoff(self, why: ResendReason) -> Duration {
-        match (why, self.0[why as usize]) {
+    pub fn backoff(self, reason: ResendReason) -> Duration {
+        match (reason, self.0[reason as usize]) {
             (ResendReason::StreamRefused, earlier @ 1..) => Duration::from_millis(25 << earlier),
             _ => Duration::ZERO,
         }

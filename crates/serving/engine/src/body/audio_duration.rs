@@ -37,22 +37,24 @@ const SCANNED_BYTES_MAX: u64 = 32 << 20;
 /// The maximum duration of an Opus packet. Source: RFC 6716, 3.2.5.
 const FRAME_MS_MAX: f64 = 120.0;
 
-/// Returns the duration in milliseconds of the audio in the byte range `at`, and whether it is an estimate. This
+/// Returns the duration in milliseconds of the audio in the byte range `range`, and whether it is an estimate. This
 /// function blocks.
-pub(super) fn duration_ms(file: &File, at: Range<u64>) -> (u64, bool) {
-    let bytes = at.end - at.start;
+pub(super) fn duration_ms(file: &File, range: Range<u64>) -> (u64, bool) {
+    let bytes = range.end - range.start;
     let reads = Cell::new(0);
-    let part = || BufReader::with_capacity(1 << 10, RangeReader { file, at: at.clone(), place: 0, reads: &reads });
+    let part = || BufReader::with_capacity(1 << 10, RangeReader { file, at: range.clone(), place: 0, reads: &reads });
     // Treat a parser panic on client input as a failure to parse.
-    let said =
+    let declared =
         catch_unwind(AssertUnwindSafe(|| duration_from_tags(part()).or_else(|| duration_from_webm(part(), bytes))))
             .ok()
             .flatten();
-    let said = said.filter(|_| reads.get() < READS_MAX);
-    let can_be = |(milliseconds, most): &(u64, u64)| {
-        *milliseconds > 0 && bytes <= milliseconds.saturating_mul(*most).saturating_add(OTHER_BYTES_MAX)
+    let declared = declared.filter(|_| reads.get() < READS_MAX);
+    let is_plausible = |(milliseconds, bytes_per_ms_max): &(u64, u64)| {
+        *milliseconds > 0 && bytes <= milliseconds.saturating_mul(*bytes_per_ms_max).saturating_add(OTHER_BYTES_MAX)
     };
-    said.filter(can_be).map_or((bytes.div_ceil(BYTES_PER_MS_MIN), true), |(milliseconds, _)| (milliseconds, false))
+    declared
+        .filter(is_plausible)
+        .map_or((bytes.div_ceil(BYTES_PER_MS_MIN), true), |(milliseconds, _)| (milliseconds, false))
 }
 
 /// Returns the duration in milliseconds and the format's maximum number of bytes per millisecond.
@@ -61,17 +63,17 @@ fn duration_from_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     let probe = Probe::new(part).options(options).guess_file_type().ok()?;
     let read = probe.read().ok()?;
     let of_head = read.properties().audio_bitrate();
-    let most = match read.file_type() {
+    let bytes_per_ms_max = match read.file_type() {
         FileType::Mpeg | FileType::Aac | FileType::Opus | FileType::Vorbis => LOSSY_BYTES_PER_MS_MAX,
         // A WAV header specifies the bitrate, and servers keep reading if the header understates the length.
         FileType::Wav => of_head.map_or(BYTES_PER_MS_MAX, |kbit| u64::from(kbit) / 8 + 1),
         _ => BYTES_PER_MS_MAX,
     };
-    Some((u64::try_from(read.properties().duration().as_millis()).ok()?, most))
+    Some((u64::try_from(read.properties().duration().as_millis()).ok()?, bytes_per_ms_max))
 }
 
-/// Works like `duration_from_tags` for `WebM`. Browser recordings have no duration in their header, so the frame timestamps are
-/// used.
+/// Works like `duration_from_tags` for `WebM`. Browser recordings have no duration in their header, so the frame
+/// timestamps are used.
 fn duration_from_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
     let mut read = MatroskaFile::open(part).ok()?;
     let ms_per_tick = read.info().timestamp_scale().get() as f64 / 1e6;
@@ -103,8 +105,8 @@ impl Read for RangeReader<'_> {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let left = (self.at.end - self.at.start).saturating_sub(self.place);
-        let most = into.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        let read = if most == 0 { 0 } else { self.file.read_at(&mut into[..most], self.at.start + self.place)? };
+        let length = into.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+        let read = if length == 0 { 0 } else { self.file.read_at(&mut into[..length], self.at.start + self.place)? };
         self.place += read as u64;
         Ok(read)
     }
@@ -112,12 +114,12 @@ impl Read for RangeReader<'_> {
 
 impl Seek for RangeReader<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let place = match to {
-            SeekFrom::Start(place) => Some(place),
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
             SeekFrom::End(by) => (self.at.end - self.at.start).checked_add_signed(by),
             SeekFrom::Current(by) => self.place.checked_add_signed(by),
         };
-        self.place = place.ok_or(io::ErrorKind::InvalidInput)?;
+        self.place = position.ok_or(io::ErrorKind::InvalidInput)?;
         Ok(self.place)
     }
 }

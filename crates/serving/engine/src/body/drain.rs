@@ -39,8 +39,8 @@ pub struct DrainOnDropBody {
 }
 
 impl DrainOnDropBody {
-    pub fn new(body: Incoming, waits: bool) -> Self {
-        Self { body: Some(body), waits }
+    pub fn new(body: Incoming, expects_continue: bool) -> Self {
+        Self { body: Some(body), waits: expects_continue }
     }
 }
 
@@ -78,11 +78,12 @@ impl Drop for DrainOnDropBody {
 
 async fn discard(mut rest: Incoming) {
     let Ok(Ok(_turn)) = tokio::time::timeout(PERMIT_TIMEOUT, DRAIN_PERMITS.acquire()).await else { return };
-    let began = Instant::now();
-    let mut came = 0;
-    while came < BYTES_MAX {
-        let frame = tokio::time::timeout_at(chunk_deadline(began, IDLE_TIMEOUT, came), rest.frame()).await;
+    let started_at = Instant::now();
+    let mut received_bytes = 0;
+    while received_bytes < BYTES_MAX {
+        let frame =
+            tokio::time::timeout_at(chunk_deadline(started_at, IDLE_TIMEOUT, received_bytes), rest.frame()).await;
         let Ok(Some(Ok(frame))) = frame else { return };
-        came += frame.data_ref().map_or(0, |data| data.len() as u64);
+        received_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// ones, and should keep being served.
 pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
-/// By default, bodies can use `1 / PART` of the node's memory.
+/// By default, bodies can use `1 / MEMORY_DIVISOR` of the node's memory.
 ///
 /// The rest is needed because translating a request to another API format duplicates its bytes, and responses also use
 /// memory.
@@ -128,14 +128,14 @@ impl BodyMemory {
         BufferReservation { held: MemoryReservation { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
     }
 
-    /// Creates a budget of `most_mb` MiB. If `most_mb` is 0, the budget is a fraction of the memory that the process
+    /// Creates a budget of `limit_mb` MiB. If `limit_mb` is 0, the budget is a fraction of the memory that the process
     /// can use.
-    pub(crate) fn new(most_mb: u64) -> Self {
-        let most = match most_mb {
+    pub(crate) fn new(limit_mb: u64) -> Self {
+        let limit = match limit_mb {
             0 => memory_limit::limit_bytes().map_or(u64::MAX, |memory| memory / MEMORY_DIVISOR),
-            most_mb => most_mb << 20,
+            limit_mb => limit_mb << 20,
         };
-        Self(Arc::new(MemoryState { most, taken: Mutex::default() }))
+        Self(Arc::new(MemoryState { most: limit, taken: Mutex::default() }))
     }
 
     /// Returns the size of the largest body that can ever fit, which is the limit for one API key.
@@ -153,9 +153,9 @@ impl BodyMemory {
     /// # Errors
     /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
     pub(super) fn acquire(&self, key: KeyId, bytes: usize) -> Result<MemoryReservation, Error> {
-        let mut held = MemoryReservation { room: self.0.clone(), key, bytes: 0 };
-        held.grow(bytes)?;
-        Ok(held)
+        let mut reservation = MemoryReservation { room: self.0.clone(), key, bytes: 0 };
+        reservation.grow(bytes)?;
+        Ok(reservation)
     }
 
     /// Reserves memory for an API key. Returns `None` for an amount that is too small to count.
@@ -179,9 +179,9 @@ impl BodyMemory {
     /// Counts memory that is used whether or not the budget has room. New requests are rejected until it is released.
     pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> MemoryReservation {
         let bytes = bytes as u64;
-        let mut taken = self.0.taken.lock();
-        taken.all += bytes;
-        *taken.by_key.entry(key).or_default() += bytes;
+        let mut usage = self.0.taken.lock();
+        usage.all += bytes;
+        *usage.by_key.entry(key).or_default() += bytes;
         MemoryReservation { room: self.0.clone(), key, bytes }
     }
 
@@ -205,18 +205,18 @@ impl MemoryReservation {
     /// Returns the same errors as [`BodyMemory::acquire`].
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
-        let most = self.room.most;
-        let mut taken = self.room.taken.lock();
-        let of_key = taken.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
-        let all = taken.all.saturating_add(more);
-        let is_of_key = all <= most;
-        let missing = all.saturating_sub(most).max(of_key.saturating_sub(most.saturating_sub(all)));
+        let limit = self.room.most;
+        let mut usage = self.room.taken.lock();
+        let key_bytes = usage.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
+        let all = usage.all.saturating_add(more);
+        let is_key_limit = all <= limit;
+        let missing = all.saturating_sub(limit).max(key_bytes.saturating_sub(limit.saturating_sub(all)));
         if missing > 0 {
-            let retry_after = taken.freed.time_to_free(missing, base::clock::boot_us());
-            return Err(Error::NoMemory { is_of_key, retry_after });
+            let retry_after = usage.freed.time_to_free(missing, base::clock::boot_us());
+            return Err(Error::NoMemory { is_of_key: is_key_limit, retry_after });
         }
-        (taken.all, self.bytes) = (all, self.bytes + more);
-        taken.by_key.insert(self.key, of_key);
+        (usage.all, self.bytes) = (all, self.bytes + more);
+        usage.by_key.insert(self.key, key_bytes);
         Ok(())
     }
 
@@ -228,15 +228,15 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        let mut taken = self.room.taken.lock();
-        taken.all -= self.bytes;
-        if let Some(of_key) = taken.by_key.get_mut(&self.key) {
-            *of_key -= self.bytes;
-            if *of_key == 0 {
-                taken.by_key.remove(&self.key);
+        let mut usage = self.room.taken.lock();
+        usage.all -= self.bytes;
+        if let Some(key_bytes) = usage.by_key.get_mut(&self.key) {
+            *key_bytes -= self.bytes;
+            if *key_bytes == 0 {
+                usage.by_key.remove(&self.key);
             }
         }
-        taken.freed.add(self.bytes, base::clock::boot_us());
+        usage.freed.add(self.bytes, base::clock::boot_us());
     }
 }
 

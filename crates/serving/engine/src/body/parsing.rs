@@ -15,7 +15,7 @@ use dialects::shape::{self, Input};
 /// of that body.
 const TRANSLATION_COPIES: usize = 3;
 
-/// The memory that parsing a request takes. The default is a request that is too small to count.
+/// The memory that parsing a request takes. The default value represents a request that is too small to count.
 #[derive(Clone, Debug, Default)]
 pub struct ParsingCost(Option<Box<ParsingAccount>>);
 

@@ -87,7 +87,7 @@ impl Files for Upload {
 /// Reads the whole request body for a route, either as a multipart form or with [`collect`].
 ///
 /// # Errors
-/// Returns the errors of [`collect`], [`Error::Invalid`] if the form is malformed, and [`Error::UploadUnwritten`] if
+/// Returns the errors of [`collect`], [`Error::Invalid`] if the form is malformed, and [`Error::UploadWriteFailed`] if
 /// writing to disk fails.
 pub async fn collect_any(
     limits: &BodyLimits,
@@ -101,14 +101,14 @@ pub async fn collect_any(
         return Ok((collect(limits, headers, body, context).await?, None));
     };
     reject_compressed(headers)?;
-    let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    if stated.is_some_and(|length| length > limits.upload_bytes_max) {
+    let content_length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    if content_length.is_some_and(|length| length > limits.upload_bytes_max) {
         return Err(Error::BodyTooLarge { limit: limits.upload_bytes_max });
     }
-    let began_us = base::clock::boot_us();
+    let started_us = base::clock::boot_us();
     let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
     let read = Box::pin(read(limits, (kind, key), body, boundary)).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(began_us);
+    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
     read.map(|(fields, upload)| (fields, Some(Arc::new(upload))))
 }
 
@@ -122,11 +122,14 @@ async fn read(
     let mut form = Multipart::new(chunks(limits, limits.upload_bytes_max, body, unparsed.clone()), boundary);
     let mut spool = Spool::create(limits, key).await?;
     let mut members = Vec::new();
-    let mut room = FIELDS_BYTES_MAX;
+    let mut remaining_bytes = FIELDS_BYTES_MAX;
     while let Some(mut field) = form.next_field().await.map_err(multipart_error)? {
         let name = field.name().unwrap_or_default().to_owned();
         let is_file = field.file_name().is_some();
-        room = room.checked_sub(name.len()).filter(|_| members.len() < PARTS_MAX).ok_or_else(too_many_fields)?;
+        remaining_bytes = remaining_bytes
+            .checked_sub(name.len())
+            .filter(|_| members.len() < PARTS_MAX)
+            .ok_or_else(too_many_fields)?;
         let mut text = Vec::new();
         if is_file {
             spool.start_file(&field);
@@ -136,7 +139,7 @@ async fn read(
             if is_file {
                 spool.add(&chunk).await?;
             } else {
-                room = room.checked_sub(chunk.len()).ok_or_else(too_many_fields)?;
+                remaining_bytes = remaining_bytes.checked_sub(chunk.len()).ok_or_else(too_many_fields)?;
                 text.extend_from_slice(&chunk);
             }
         }
@@ -163,8 +166,8 @@ pub fn stream_large_body(
     unparsed: Arc<AtomicUsize>,
 ) -> Result<impl Stream<Item = Result<Bytes, Error>> + use<>, Error> {
     reject_compressed(headers)?;
-    let stated = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    if stated.is_some_and(|length| length > limit) {
+    let content_length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    if content_length.is_some_and(|length| length > limit) {
         return Err(Error::BodyTooLarge { limit });
     }
     Ok(chunks(limits, limit, body, unparsed))
@@ -177,29 +180,30 @@ fn chunks(
     body: Body,
     unparsed: Arc<AtomicUsize>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let time_max = limits.time_max;
-    futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, came, unparsed)| async move {
+    futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, received_bytes, unparsed)| async move {
         // Yield, because the parser consumes all available chunks before it returns anything.
         tokio::task::yield_now().await;
-        let frame = tokio::time::timeout_at(chunk_deadline(began, time_max, came as u64), body.frame()).await;
+        let frame =
+            tokio::time::timeout_at(chunk_deadline(started_at, time_max, received_bytes as u64), body.frame()).await;
         let Some(frame) = frame.map_err(|_| Error::BodyTimeout)? else { return Ok(None) };
         let data = frame.map_err(|_| Error::BodyBroken)?.into_data().unwrap_or_default();
-        let came = came + data.len();
-        if came > limit {
+        let received_bytes = received_bytes + data.len();
+        if received_bytes > limit {
             return Err(Error::BodyTooLarge { limit });
         }
         if unparsed.fetch_add(data.len(), Ordering::Relaxed) > UNPARSED_MAX {
             return Err(invalid_form_error());
         }
-        Ok(Some((data, (body, came, unparsed))))
+        Ok(Some((data, (body, received_bytes, unparsed))))
     })
 }
 
 /// Converts a multipart parser error into a request error.
 pub fn multipart_error(cause: multer::Error) -> Error {
     match cause {
-        multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |own| *own),
+        multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |error| *error),
         _ => invalid_form_error(),
     }
 }
@@ -222,7 +226,7 @@ fn too_many_fields() -> Error {
 
 /// Replaces the characters that would terminate a name in a part's header.
 fn sanitize_name(name: &str) -> String {
-    name.replace(|letter: char| letter.is_control() || matches!(letter, '"' | '\\'), "_")
+    name.replace(|character: char| character.is_control() || matches!(character, '"' | '\\'), "_")
 }
 
 /// A writer that spools uploaded files to disk.
@@ -242,15 +246,15 @@ impl Spool {
     async fn create(limits: &BodyLimits, key: [u8; 16]) -> Result<Self, Error> {
         let folder = limits.folder.clone();
         let file = blocking(move || tempfile::tempfile_in(folder)).await?;
-        let mut chance = [0; 16];
-        getrandom::fill(&mut chance).map_err(|_| Error::Internal)?;
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).map_err(|_| Error::Internal)?;
         Ok(Self {
             disk: Some((file, Sha256::new())),
             pending: Vec::new(),
             contents: Vec::new(),
             written: 0,
             files: Vec::new(),
-            boundary: hex::encode(chance),
+            boundary: hex::encode(random),
             held: limits.disk.acquire(key, 0)?,
         })
     }
@@ -264,10 +268,10 @@ impl Spool {
     /// Providers detect a file's format from its extension. The rest of the file name could identify a user, so it is
     /// not forwarded.
     fn start_file(&mut self, field: &Field<'_>) {
-        let ending = field.file_name().and_then(|name| name.rsplit_once('.')).map(|(_, ending)| ending);
-        let ending =
-            ending.filter(|ending| ending.len() <= 8 && ending.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-        let name = ending.map_or_else(|| "upload".to_owned(), |ending| format!("upload.{ending}"));
+        let extension = field.file_name().and_then(|name| name.rsplit_once('.')).map(|(_, extension)| extension);
+        let extension = extension
+            .filter(|extension| extension.len() <= 8 && extension.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+        let name = extension.map_or_else(|| "upload".to_owned(), |extension| format!("upload.{extension}"));
         let media_type = field.content_type().map_or("application/octet-stream", |media_type| media_type.essence_str());
         self.pending.extend(format!("--{}\r\n", self.boundary).bytes());
         let field = sanitize_name(field.name().unwrap_or_default());
@@ -318,9 +322,9 @@ impl Spool {
         blocking(move || {
             let mut attached = Attachments { files: files.len() as u64, ..Attachments::default() };
             for at in files.into_iter().filter(|_| are_recordings) {
-                let (milliseconds, is_guessed) = audio_duration::duration_ms(&file, at);
+                let (milliseconds, is_estimate) = audio_duration::duration_ms(&file, at);
                 attached.milliseconds = attached.milliseconds.saturating_add(milliseconds);
-                attached.is_guessed |= is_guessed;
+                attached.is_guessed |= is_estimate;
             }
             Ok(Upload { file, bytes, boundary, attached, digest: hash.finalize().into(), _held: held })
         })

@@ -37,13 +37,13 @@ impl CredentialChain<'_> {
 
     /// Returns keys that sign requests to any AWS service.
     pub(super) async fn signing_keys(&self, role: Option<&str>) -> Result<Token, String> {
-        let own = match self.load_from_env() {
-            Some(own) => own,
+        let credentials = match self.load_from_env() {
+            Some(credentials) => credentials,
             None => self.load_from_profile(None, SOURCES_MAX).await?,
         };
         match role {
-            Some(role) => self.assume_role(&own, role, None).await,
-            None => Ok(own),
+            Some(role) => self.assume_role(&credentials, role, None).await,
+            None => Ok(credentials),
         }
     }
 
@@ -66,8 +66,8 @@ impl CredentialChain<'_> {
         };
         let stored = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token", ""];
         let stored = || token_from_keys(stored.map(|key| profile.get(key)));
-        if let Some(own) = stored().filter(|_| named.is_some()) {
-            return Ok(own);
+        if let Some(credentials) = stored().filter(|_| named.is_some()) {
+            return Ok(credentials);
         }
         if let Some(role) = profile.get("role_arn").filter(|_| profile.get("web_identity_token_file").is_none()) {
             let source = match (profile.get("source_profile"), profile.get("credential_source")) {
@@ -92,7 +92,7 @@ impl CredentialChain<'_> {
         // Falling back to another source would give the gateway an identity that the operator did not intend.
         let other_ways = ["sso_session", "sso_start_url", "login_session", "credential_process"];
         match (stored(), other_ways.into_iter().find(|key| profile.get(key).is_some())) {
-            (Some(own), _) => Ok(own),
+            (Some(credentials), _) => Ok(credentials),
             (None, Some(key)) => Err(format!(
                 "AWS profiles that use `{key}` are not supported; export the credentials with `aws configure \
                  export-credentials --format env`"
@@ -127,7 +127,7 @@ impl CredentialChain<'_> {
     async fn load_from_instance(&self) -> Result<Token, String> {
         const METADATA_LABEL: &str =
             "no AWS credentials were found in the environment or a profile, and the EC2 metadata service";
-        if self.variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|said| said.eq_ignore_ascii_case("true")) {
+        if self.variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
             return Err(format!("{METADATA_LABEL} is disabled by AWS_EC2_METADATA_DISABLED"));
         }
         let service = self.variables.address(TokenService::AwsMetadata);
@@ -184,10 +184,10 @@ fn parse_sts_response(xml: &str) -> Result<Token, String> {
 }
 
 /// Parses credentials from a JSON response. The metadata service can return status 200 without any credentials.
-fn parse_json_credentials(who: &str, answer: &Value) -> Result<Token, String> {
-    token_from_keys(["AccessKeyId", "SecretAccessKey", "Token", "Expiration"].map(|name| answer[name].as_str()))
+fn parse_json_credentials(service_name: &str, response: &Value) -> Result<Token, String> {
+    token_from_keys(["AccessKeyId", "SecretAccessKey", "Token", "Expiration"].map(|name| response[name].as_str()))
         .ok_or_else(|| {
-            let said = serde_json::json!({ "Code": answer["Code"], "Message": answer["Message"] });
-            format!("{who} returned no credentials: {}", error_message(&said.to_string(), &[]))
+            let error_fields = serde_json::json!({ "Code": response["Code"], "Message": response["Message"] });
+            format!("{service_name} returned no credentials: {}", error_message(&error_fields.to_string(), &[]))
         })
 }

@@ -33,8 +33,9 @@ pub(super) async fn token(
     let (field, secret) = if let Some(secret) = variables.get("AZURE_CLIENT_SECRET") {
         ("client_secret", secret.to_owned())
     } else if let Some(path) = variables.get("AZURE_CLIENT_CERTIFICATE_PATH") {
-        let unfit = || format!("{path} must contain a certificate and its unencrypted RSA private key in PEM format");
-        ("client_assertion", assertion(&token::read_secret_file(path).await?, id, &url).ok_or_else(unfit)?)
+        let invalid_pem =
+            || format!("{path} must contain a certificate and its unencrypted RSA private key in PEM format");
+        ("client_assertion", assertion(&token::read_secret_file(path).await?, id, &url).ok_or_else(invalid_pem)?)
     } else if let Some(path) = variables.get("AZURE_FEDERATED_TOKEN_FILE") {
         ("client_assertion", token::read_secret_file(path).await?)
     } else {
@@ -48,9 +49,9 @@ pub(super) async fn token(
 fn assertion(pem: &str, id: &str, url: &str) -> Option<String> {
     let thumbprint = URL_SAFE_NO_PAD.encode(Sha256::digest(CertificateDer::from_pem_slice(pem.as_bytes()).ok()?));
     let header = value!({ "typ": "JWT", "alg": "PS256", "x5t#S256": thumbprint });
-    let once = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
+    let nonce = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
     let now = now_s();
-    let claims = value!({ "jti": once, "aud": url, "iss": id, "sub": id, "nbf": now, "exp": now + 600 });
+    let claims = value!({ "jti": nonce, "aud": url, "iss": id, "sub": id, "nbf": now, "exp": now + 600 });
     jwt::sign(pem, &ring::signature::RSA_PSS_SHA256, &header, &claims)
 }
 
@@ -74,9 +75,9 @@ async fn managed_identity_token(
             client.get(&format!("{url}?{}", query("2019-08-01"))).header("x-identity-header", secret)
         }
         (Some(_), None) => {
-            let why =
+            let reason =
                 "managed identities are not supported on Azure Arc, Service Fabric, Machine Learning or Cloud Shell";
-            return Err(format!("{why}; set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"));
+            return Err(format!("{reason}; set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"));
         }
         (None, _) => {
             let service = variables.address(TokenService::AzureMetadata);

@@ -21,24 +21,24 @@ pub(super) async fn token(
     variables: &CloudVariables,
     role: Option<&str>,
 ) -> Result<Token, String> {
-    let of_gcloud = variables.path("CLOUDSDK_CONFIG", ".config/gcloud");
-    let of_gcloud = of_gcloud.map(|folder| folder.join("application_default_credentials.json"));
-    let of_gcloud = jobs::blocking::run(move || of_gcloud.filter(|file| file.exists())).await;
-    let own = match variables.get("GOOGLE_APPLICATION_CREDENTIALS").map(Into::into).or(of_gcloud) {
+    let gcloud_file = variables.path("CLOUDSDK_CONFIG", ".config/gcloud");
+    let gcloud_file = gcloud_file.map(|folder| folder.join("application_default_credentials.json"));
+    let gcloud_file = jobs::blocking::run(move || gcloud_file.filter(|file| file.exists())).await;
+    let source_token = match variables.get("GOOGLE_APPLICATION_CREDENTIALS").map(Into::into).or(gcloud_file) {
         Some(path) => {
             let file = serde_json::from_str(&token::read_secret_file(&path).await?)
                 .map_err(|_| "the file is not valid JSON".to_owned());
             async { token_from_file(client, variables, &file?).await }
                 .await
-                .map_err(|why| format!("{}: {why}", path.display()))?
+                .map_err(|reason| format!("{}: {reason}", path.display()))?
         }
         None => token_from_metadata(client, variables).await?,
     };
-    let Some(account) = role else { return Ok(own) };
+    let Some(account) = role else { return Ok(source_token) };
     let iam = variables.address(TokenService::GoogleIam);
     let url = format!("{}/v1/projects/-/serviceAccounts/{account}:generateAccessToken", iam.trim_end_matches("/v1"));
-    let acting = impersonate(client, &own, &url, &Value::Null).await?;
-    Ok(Token { project: own.project.or(acting.project), ..acting })
+    let acting = impersonate(client, &source_token, &url, &Value::Null).await?;
+    Ok(Token { project: source_token.project.or(acting.project), ..acting })
 }
 
 async fn token_from_metadata(client: &TokenClient, variables: &CloudVariables) -> Result<Token, String> {
@@ -54,10 +54,10 @@ async fn token_from_metadata(client: &TokenClient, variables: &CloudVariables) -
 async fn token_from_file(client: &TokenClient, variables: &CloudVariables, file: &Value) -> Result<Token, String> {
     let acts_as = file["service_account_impersonation_url"].as_str();
     let source = if file["type"] == "impersonated_service_account" { &file["source_credentials"] } else { file };
-    let own = exchange(client, variables, source, if acts_as.is_some() { IAM_SCOPE } else { SCOPE }).await?;
+    let source_token = exchange(client, variables, source, if acts_as.is_some() { IAM_SCOPE } else { SCOPE }).await?;
     let token = match acts_as {
-        Some(url) => impersonate(client, &own, url, &file["delegates"]).await?,
-        None => own,
+        Some(url) => impersonate(client, &source_token, url, &file["delegates"]).await?,
+        None => source_token,
     };
     let quota_project = file["quota_project_id"].as_str();
     // A workload identity pool specifies its project by number: `//iam.googleapis.com/projects/1/locations/..`.
@@ -77,7 +77,7 @@ async fn exchange(
     const TOKEN_SERVICE_LABEL: &str = "Google's token service";
     let field = |name: &str| file[name].as_str().ok_or_else(|| format!("the `{name}` field is missing"));
     let url = field("token_uri").map_or_else(|_| variables.address(TokenService::GoogleOauth), str::to_owned);
-    let answer = match field("type")? {
+    let response = match field("type")? {
         "service_account" => {
             let header = value!({ "typ": "JWT", "alg": "RS256", "kid": file["private_key_id"] });
             let from = field("client_email")?;
@@ -118,12 +118,12 @@ async fn exchange(
             ));
         }
     };
-    Token::from_oauth(TOKEN_SERVICE_LABEL, &answer)
+    Token::from_oauth(TOKEN_SERVICE_LABEL, &response)
 }
 
 /// Returns the token that another platform issued to identify this workload.
 async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, String> {
-    let said = match (source["file"].as_str(), source["url"].as_str()) {
+    let contents = match (source["file"].as_str(), source["url"].as_str()) {
         (Some(path), _) => token::read_secret_file(path).await?,
         (None, Some(url)) if source["environment_id"].is_null() => {
             let headers = source["headers"].as_object().into_iter().flatten();
@@ -142,22 +142,34 @@ async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, S
             );
         }
     };
-    let Some(name) = source["format"]["subject_token_field_name"].as_str() else { return Ok(said) };
-    let members: Value = serde_json::from_str(&said).unwrap_or_default();
+    let Some(name) = source["format"]["subject_token_field_name"].as_str() else { return Ok(contents) };
+    let members: Value = serde_json::from_str(&contents).unwrap_or_default();
     members[name]
         .as_str()
         .map(str::to_owned)
         .ok_or_else(|| format!("the token from `credential_source` has no `{name}` field"))
 }
 
-async fn impersonate(client: &TokenClient, own: &Token, url: &str, delegates: &Value) -> Result<Token, String> {
+async fn impersonate(
+    client: &TokenClient,
+    source_token: &Token,
+    url: &str,
+    delegates: &Value,
+) -> Result<Token, String> {
     const IMPERSONATION_LABEL: &str = "Google's service account impersonation API";
     let body = value!({ "delegates": delegates, "scope": [SCOPE], "lifetime": "3600s" });
-    let own = own.proof.sent_secret();
-    let answer =
-        fetch_json(IMPERSONATION_LABEL, client.request(Method::POST, url).bearer_auth(own).json(&body), &[own]).await?;
-    let token =
-        Token::bearer(IMPERSONATION_LABEL, &answer["accessToken"], answer["expireTime"].as_str().and_then(time_until))?;
+    let source_token = source_token.proof.sent_secret();
+    let response = fetch_json(
+        IMPERSONATION_LABEL,
+        client.request(Method::POST, url).bearer_auth(source_token).json(&body),
+        &[source_token],
+    )
+    .await?;
+    let token = Token::bearer(
+        IMPERSONATION_LABEL,
+        &response["accessToken"],
+        response["expireTime"].as_str().and_then(time_until),
+    )?;
     let project = url.rsplit_once('@').and_then(|(_, domain)| domain.split_once(".iam.gserviceaccount.com"));
     Ok(Token { project: project.map(|(project, _)| project.to_owned()), ..token })
 }

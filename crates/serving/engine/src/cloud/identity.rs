@@ -54,10 +54,17 @@ pub struct RenewalFailure {
 }
 
 impl CloudIdentity {
-    pub(super) fn new(wanted: TokenParams, variables: CloudVariables) -> Self {
+    pub(super) fn new(params: TokenParams, variables: CloudVariables) -> Self {
         let state = watch::Sender::default();
-        let asked = watch::Sender::default();
-        Self { wanted, variables, state, asked, forced: Mutex::default(), started: Once::new() }
+        let requested_round = watch::Sender::default();
+        Self {
+            wanted: params,
+            variables,
+            state,
+            asked: requested_round,
+            forced: Mutex::default(),
+            started: Once::new(),
+        }
     }
 
     /// Returns the cloud provider that this identity belongs to.
@@ -75,8 +82,8 @@ impl CloudIdentity {
 
     /// Returns the failure of the most recent renewal, if it failed.
     pub fn failure(&self) -> Option<RenewalFailure> {
-        let why = self.state.borrow().failure.clone()?;
-        Some(RenewalFailure { why, left: self.current().map(|token| token.remaining_lifetime()) })
+        let message = self.state.borrow().failure.clone()?;
+        Some(RenewalFailure { why: message, left: self.current().map(|token| token.remaining_lifetime()) })
     }
 
     /// Starts renewing the token, for as long as the identity exists.
@@ -86,7 +93,9 @@ impl CloudIdentity {
             jobs.supervise(
                 Job::new("cloud-tokens").reported_elsewhere(),
                 state,
-                |(identity, asked, client), reporter| Box::pin(renew(identity, asked, client, reporter)),
+                |(identity, requested_round, client), reporter| {
+                    Box::pin(renew(identity, requested_round, client, reporter))
+                },
             );
         });
     }
@@ -110,8 +119,8 @@ impl CloudIdentity {
     }
 
     /// Returns a replacement for a token that a provider has rejected, if the cloud issues a different token.
-    pub(crate) async fn replace_rejected(&self, refused: &Token) -> Option<Arc<Token>> {
-        let is_other = |token: &Arc<Token>| token.proof != refused.proof;
+    pub(crate) async fn replace_rejected(&self, rejected: &Token) -> Option<Arc<Token>> {
+        let is_other = |token: &Arc<Token>| token.proof != rejected.proof;
         if let Some(newer) = self.current().filter(is_other) {
             return Some(newer);
         }
@@ -125,7 +134,7 @@ impl CloudIdentity {
     }
 
     async fn await_renewal(&self, round: u64) -> Option<Arc<Token>> {
-        self.asked.send_modify(|asked| *asked = round.max(*asked));
+        self.asked.send_modify(|requested_round| *requested_round = round.max(*requested_round));
         let mut state = self.state.subscribe();
         // Only the token that is valid afterward matters, whether or not the round has finished.
         let _ = tokio::time::timeout(TOKEN_WAIT_TIMEOUT, state.wait_for(|state| state.rounds >= round)).await.is_ok();
@@ -164,20 +173,20 @@ impl CloudIdentity {
 /// half of that time.
 async fn renew(
     identity: &Weak<CloudIdentity>,
-    asked: &mut watch::Receiver<u64>,
+    requested_round: &mut watch::Receiver<u64>,
     client: &TokenClient,
     reporter: &Reporter,
 ) {
     let mut after_failure = BACKOFF_RANGE[0];
     loop {
         let Some(alive) = identity.upgrade() else { return };
-        let life = alive.renew_once(client).await;
-        reporter.report(&life.ok_or("the cloud provider issued no access token"));
+        let lifetime = alive.renew_once(client).await;
+        reporter.report(&lifetime.ok_or("the cloud provider issued no access token"));
         let round = alive.state.borrow().rounds;
-        let wait = match life {
-            Some(life) => {
+        let wait = match lifetime {
+            Some(lifetime) => {
                 after_failure = BACKOFF_RANGE[0];
-                (life / 2).max(BACKOFF_RANGE[0])
+                (lifetime / 2).max(BACKOFF_RANGE[0])
             }
             None => {
                 let longer = (after_failure * 2).min(BACKOFF_RANGE[1]);
@@ -186,6 +195,8 @@ async fn renew(
         };
         drop(alive);
         // The wait ends early if a request needs a token or if no target uses the identity anymore.
-        let _ = tokio::time::timeout(wait, asked.wait_for(|asked| *asked > round)).await.is_ok();
+        let _ = tokio::time::timeout(wait, requested_round.wait_for(|requested_round| *requested_round > round))
+            .await
+            .is_ok();
     }
 }

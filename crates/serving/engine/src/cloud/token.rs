@@ -56,29 +56,30 @@ impl AuthSecret {
 }
 
 impl Token {
-    pub(super) fn new(proof: AuthSecret, life: Option<Duration>) -> Self {
-        let ends = life.map(|life| base::clock::boot().saturating_add(life));
-        Self { proof, ends, project: None, quota_project: None }
+    pub(super) fn new(secret: AuthSecret, lifetime: Option<Duration>) -> Self {
+        let expires_at = lifetime.map(|lifetime| base::clock::boot().saturating_add(lifetime));
+        Self { proof: secret, ends: expires_at, project: None, quota_project: None }
     }
 
     /// Parses an OAuth 2.0 token response (RFC 6749, 5.1). Azure's metadata services encode numbers as strings, and
     /// some return only the expiration time.
-    pub(super) fn from_oauth(who: &str, answer: &Value) -> Result<Self, String> {
-        let number = |name: &str| answer[name].as_u64().or_else(|| answer[name].as_str()?.parse().ok());
+    pub(super) fn from_oauth(service_name: &str, response: &Value) -> Result<Self, String> {
+        let number = |name: &str| response[name].as_u64().or_else(|| response[name].as_str()?.parse().ok());
         let until = number("expires_on").map(|end| end.saturating_sub(now_s()));
-        let life = number("expires_in").into_iter().chain(until).min().map(Duration::from_secs);
-        Self::bearer(who, &answer["access_token"], life)
+        let lifetime = number("expires_in").into_iter().chain(until).min().map(Duration::from_secs);
+        Self::bearer(service_name, &response["access_token"], lifetime)
     }
 
-    pub(super) fn bearer(who: &str, token: &Value, life: Option<Duration>) -> Result<Self, String> {
+    pub(super) fn bearer(service_name: &str, token: &Value, lifetime: Option<Duration>) -> Result<Self, String> {
         let token = token.as_str().filter(|token| !token.is_empty());
-        let (token, life) = token.zip(life).ok_or_else(|| format!("{who} returned no token or no expiration time"))?;
-        Ok(Self::new(AuthSecret::Bearer(token.to_owned()), Some(life)))
+        let (token, lifetime) =
+            token.zip(lifetime).ok_or_else(|| format!("{service_name} returned no token or no expiration time"))?;
+        Ok(Self::new(AuthSecret::Bearer(token.to_owned()), Some(lifetime)))
     }
 
     /// Returns the token's remaining lifetime.
     pub(super) fn remaining_lifetime(&self) -> Duration {
-        self.ends.map_or(Duration::MAX, |ends| ends.saturating_sub(base::clock::boot()))
+        self.ends.map_or(Duration::MAX, |expires_at| expires_at.saturating_sub(base::clock::boot()))
     }
 }
 
@@ -88,8 +89,8 @@ pub(super) fn now_s() -> u64 {
 }
 
 /// Returns the time until an RFC 3339 timestamp.
-pub(super) fn time_until(moment: &str) -> Option<Duration> {
-    let end = u64::try_from(moment.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
+pub(super) fn time_until(timestamp: &str) -> Option<Duration> {
+    let end = u64::try_from(timestamp.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
     Some(Duration::from_secs(end.saturating_sub(now_s())))
 }
 

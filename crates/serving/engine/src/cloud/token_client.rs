@@ -50,33 +50,41 @@ pub(super) fn url_encode(fields: &[(&str, &str)]) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-/// Sends a request to the service named `who` and returns the response body. `secrets` are redacted from error
+/// Sends a request to the service named `service_name` and returns the response body. `secrets` are redacted from error
 /// responses.
-pub(super) async fn fetch_text(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<String, String> {
-    let unanswered = |cause: reqwest::Error| match cause.is_timeout() {
-        true => format!("{who} timed out"),
-        false => format!("{who} is unreachable: {}", net::root_cause(&cause)),
+pub(super) async fn fetch_text(
+    service_name: &str,
+    request: RequestBuilder,
+    secrets: &[&str],
+) -> Result<String, String> {
+    let network_error = |cause: reqwest::Error| match cause.is_timeout() {
+        true => format!("{service_name} timed out"),
+        false => format!("{service_name} is unreachable: {}", net::root_cause(&cause)),
     };
-    let mut answer = request.send().await.map_err(unanswered)?;
+    let mut response = request.send().await.map_err(network_error)?;
     let mut body = Vec::new();
-    while let Some(piece) = answer.chunk().await.map_err(unanswered)? {
-        body.extend_from_slice(&piece);
+    while let Some(chunk) = response.chunk().await.map_err(network_error)? {
+        body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
-            return Err(format!("{who} returned a response that is too large"));
+            return Err(format!("{service_name} returned a response that is too large"));
         }
     }
     let body = String::from_utf8_lossy(&body);
-    match answer.status().is_success() {
+    match response.status().is_success() {
         true => Ok(body.trim().to_owned()),
-        false => {
-            Err(format!("{who} returned HTTP status {}: {}", answer.status().as_u16(), error_message(&body, secrets)))
-        }
+        false => Err(format!(
+            "{service_name} returned HTTP status {}: {}",
+            response.status().as_u16(),
+            error_message(&body, secrets)
+        )),
     }
 }
 
-/// Works like [`fetch_text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a token.
-pub(super) async fn fetch_json(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
-    serde_json::from_str(&fetch_text(who, request, secrets).await?).map_err(|_| format!("{who} returned invalid JSON"))
+/// Works like [`fetch_text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a
+/// token.
+pub(super) async fn fetch_json(service_name: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
+    serde_json::from_str(&fetch_text(service_name, request, secrets).await?)
+        .map_err(|_| format!("{service_name} returned invalid JSON"))
 }
 
 /// Returns the text of the first element named `name` in an AWS XML response. These elements have no attributes.
@@ -88,19 +96,21 @@ pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 /// `secrets`.
 pub(super) fn error_message(body: &str, secrets: &[&str]) -> String {
     let value: Value = serde_json::from_str(body).unwrap_or_default();
-    let of = |paths: &[&str], name| {
+    let extract = |paths: &[&str], name| {
         paths.iter().find_map(|path| value.pointer(path)?.as_str()).or_else(|| xml_element(body, name))
     };
-    let code = of(&["/error", "/error/status", "/Code", "/code"], "Code");
-    let sentence = of(&["/error_description", "/error/message", "/Message", "/message"], "Message");
-    let said = match (code, sentence) {
-        (Some(code), Some(sentence)) => format!("{code}: {sentence}"),
-        _ => code.or(sentence).unwrap_or(body).to_owned(),
+    let code = extract(&["/error", "/error/status", "/Code", "/code"], "Code");
+    let message = extract(&["/error_description", "/error/message", "/Message", "/message"], "Message");
+    let redacted = match (code, message) {
+        (Some(code), Some(message)) => format!("{code}: {message}"),
+        _ => code.or(message).unwrap_or(body).to_owned(),
     };
     let forms =
         secrets.iter().flat_map(|secret| [(*secret).to_owned(), utf8_percent_encode(secret, RESERVED).to_string()]);
-    let said = forms.filter(|secret| !secret.is_empty()).fold(said, |said, secret| said.replace(&secret, "***"));
-    said.split_whitespace()
+    let redacted =
+        forms.filter(|secret| !secret.is_empty()).fold(redacted, |redacted, secret| redacted.replace(&secret, "***"));
+    redacted
+        .split_whitespace()
         .collect::<Vec<_>>()
         .join(" ")
         .chars()

@@ -50,8 +50,8 @@ impl Subject<'_> {
 }
 
 /// Returns the message for a rejected request.
-pub(super) fn rejection_message(refusal: &Rejection, subject: &Subject<'_>) -> String {
-    match *refusal {
+pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) -> String {
+    match *rejection {
         Rejection::QueueFull { retry_after, .. } => {
             format!("{} is at capacity and its queue is full. {}", capitalize(&subject.model()), retry_in(retry_after))
         }
@@ -128,7 +128,7 @@ fn rate_limit(dimension: Dimension, limits: Option<&TenantLimits>) -> String {
         Dimension::Concurrent | Dimension::Quota(_) => {
             return limits.and_then(|limits| limits.concurrent).map_or_else(
                 || "too many concurrent requests".to_owned(),
-                |most| format!("the limit is {}", plural(most, "concurrent request")),
+                |maximum| format!("the limit is {}", plural(maximum, "concurrent request")),
             );
         }
     };
@@ -154,23 +154,23 @@ fn bucket_limit(BucketLimit { rate, burst }: BucketLimit, unit: &str) -> String 
 /// Returns the message for a request that is larger than a limit can ever admit.
 fn too_large(
     dimension: Dimension,
-    most: u64,
-    of: LimitOwner,
+    maximum: u64,
+    limit_owner: LimitOwner,
     oversize: Option<Oversize>,
     subject: &Subject<'_>,
 ) -> String {
-    let owner = match of {
+    let owner = match limit_owner {
         LimitOwner::Caller(scope) => subject.owner(scope),
         LimitOwner::Model => subject.model(),
         LimitOwner::UncheckedKeys => {
             return format!(
                 "The request is too large. While the gateway cannot verify API keys, a request can use at most {}. \
                  Shorten the request, or try again later.",
-                plural(most, "token")
+                plural(maximum, "token")
             );
         }
     };
-    let setting = setting(dimension, of != LimitOwner::Model);
+    let setting = setting(dimension, limit_owner != LimitOwner::Model);
     let (unit, fix) = match dimension {
         Dimension::Tokens if oversize.is_some_and(|size| size.output == 0) => ("token", "Shorten the prompt"),
         Dimension::Tokens => ("token", "Shorten the prompt or lower `max_tokens`"),
@@ -184,19 +184,19 @@ fn too_large(
                 "{QUOTA_EXCEEDED} {} has a {}, and this request alone needs more than that. Shorten the request, or \
                  ask an administrator to raise the {setting}.",
                 capitalize(&owner),
-                describe_quota(kind, Some(most))
+                describe_quota(kind, Some(maximum))
             );
         }
     };
     format!(
         "The request is too large for the rate limit of {owner}. {} {fix}, or ask an administrator to raise {setting}.",
-        compare_with_limit(oversize, most, unit)
+        compare_with_limit(oversize, maximum, unit)
     )
 }
 
-/// Returns a sentence that compares a request's size with a token rate limit, which admits `most` in one request.
-fn compare_with_limit(oversize: Option<Oversize>, most: u64, unit: &str) -> String {
-    let per_request = format!("at most {} in one request", plural(most, unit));
+/// Returns a sentence that compares a request's size with a token rate limit, which admits `maximum` in one request.
+fn compare_with_limit(oversize: Option<Oversize>, maximum: u64, unit: &str) -> String {
+    let per_request = format!("at most {} in one request", plural(maximum, unit));
     let Some(Oversize { input, output, per_minute }) = oversize else {
         return format!("The limit allows {per_request}.");
     };
@@ -207,7 +207,7 @@ fn compare_with_limit(oversize: Option<Oversize>, most: u64, unit: &str) -> Stri
         _ => format!("about {total} ({} for input and {} for output)", format::count(input), format::count(output)),
     };
     let limit = match per_minute {
-        Some(rate) if rate == most => format!("is {} per minute", plural(rate, unit)),
+        Some(rate) if rate == maximum => format!("is {} per minute", plural(rate, unit)),
         Some(rate) => format!("is {} per minute, with {per_request}", plural(rate, unit)),
         None => format!("allows {per_request}"),
     };
@@ -215,8 +215,8 @@ fn compare_with_limit(oversize: Option<Oversize>, most: u64, unit: &str) -> Stri
 }
 
 /// Returns the setting that admits larger requests, either of a model or of a key, user or team.
-fn setting(dimension: Dimension, is_of_caller: bool) -> &'static str {
-    match (dimension, is_of_caller) {
+fn setting(dimension: Dimension, is_caller_limit: bool) -> &'static str {
+    match (dimension, is_caller_limit) {
         (Dimension::Tokens, false) => "`max_tokens_per_min` or `burst_tokens`",
         (Dimension::Tokens, true) => "`tpm` or `burst_tokens`",
         (Dimension::InputTokens, false) => "`max_input_tokens_per_min`",
@@ -287,8 +287,8 @@ impl ExhaustedQuota {
 
     /// Returns what the request needs if that exceeds the whole limit, so that waiting for the reset does not help.
     fn needed_above_limit(&self) -> Option<String> {
-        let (shortfall, most) = self.shortfall.zip(self.most)?;
-        (shortfall.needed > most).then(|| self.format_needed(shortfall.needed, most))
+        let (shortfall, maximum) = self.shortfall.zip(self.most)?;
+        (shortfall.needed > maximum).then(|| self.format_needed(shortfall.needed, maximum))
     }
 
     fn remaining_and_needed(&self) -> Option<(String, String)> {
@@ -328,7 +328,7 @@ pub(crate) fn format_amount(kind: QuotaKind, amount: u64) -> String {
 }
 
 /// Names a budget or quota, e.g. `monthly budget of $3.00` or `daily quota of 1,000 tokens`.
-pub(crate) fn describe_quota(kind: QuotaKind, most: Option<u64>) -> String {
+pub(crate) fn describe_quota(kind: QuotaKind, maximum: Option<u64>) -> String {
     let window = match kind.window() {
         QuotaWindow::Hour => "per-hour",
         QuotaWindow::Day => "daily",
@@ -336,8 +336,8 @@ pub(crate) fn describe_quota(kind: QuotaKind, most: Option<u64>) -> String {
         QuotaWindow::Month => "monthly",
         QuotaWindow::Total => "total",
     };
-    match most {
-        Some(most) => format!("{window} {} of {}", quota_noun(kind), format_amount(kind, most)),
+    match maximum {
+        Some(maximum) => format!("{window} {} of {}", quota_noun(kind), format_amount(kind, maximum)),
         None => format!("{window} {}", quota_noun(kind)),
     }
 }

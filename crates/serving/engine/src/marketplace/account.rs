@@ -57,7 +57,7 @@ pub enum AccountError {
     )]
     TermsNotAccepted,
     /// The gateway does not buy.
-    #[error("Buying is disabled on this gateway. Enable it with `gateway marketplace enable --buy`.")]
+    #[error("Buying marketplace capacity is disabled. Enable it with `gateway marketplace enable --buy`.")]
     BuyingDisabled,
     /// Only the marketplace's administrator creates accounts.
     #[error(
@@ -70,8 +70,8 @@ pub enum AccountError {
     EmailRequired,
     /// Another account has the email address.
     #[error(
-        "A marketplace account with this email address already exists. Use a different `--email`, or ask \
-         the marketplace administrator for a new API key."
+        "A marketplace account with this email address already exists. Use a different `email` (CLI: --email), \
+         or ask the marketplace administrator for a new API key."
     )]
     EmailInUse,
     /// The ID of the pending account is malformed.
@@ -115,8 +115,8 @@ impl Marketplace {
             return Err(AccountError::TermsOutdated);
         }
         let service = self.anonymous_client()?;
-        let said = service.request(Method::GET, "/health", None).await.map_err(AccountError::from_request)?;
-        let email = match (said["accounts"].as_str(), email) {
+        let response = service.request(Method::GET, "/health", None).await.map_err(AccountError::from_request)?;
+        let email = match (response["accounts"].as_str(), email) {
             (Some("by_admin"), _) => return Err(AccountError::SignUpClosed),
             (_, Some(email)) => email.to_owned(),
             // A company-internal marketplace does not verify the address, so a generated name is enough.
@@ -125,18 +125,21 @@ impl Marketplace {
             }
             (_, None) => return Err(AccountError::EmailRequired),
         };
-        let mut wanted = json!({ "email": email });
+        let mut request_body = json!({ "email": email });
         if let Some(name) = name {
-            wanted["display_name"] = name.into();
+            request_body["display_name"] = name.into();
         }
-        let made = service.request(Method::POST, "/users", Some(&wanted)).await.map_err(|cause| match cause {
-            MarketplaceError::Refused(why) if why.contains("there is an account") || why.contains("already exists") => {
-                AccountError::EmailInUse
-            }
-            cause => AccountError::from_request(cause),
-        })?;
-        let id = made["id"].as_str().unwrap_or_default().to_owned();
-        Ok(self.parse_account(&made).map_or(SignUpOutcome::WaitsForCode(id), SignUpOutcome::Made))
+        let created =
+            service.request(Method::POST, "/users", Some(&request_body)).await.map_err(|cause| match cause {
+                MarketplaceError::Refused(reason)
+                    if reason.contains("there is an account") || reason.contains("already exists") =>
+                {
+                    AccountError::EmailInUse
+                }
+                cause => AccountError::from_request(cause),
+            })?;
+        let id = created["id"].as_str().unwrap_or_default().to_owned();
+        Ok(self.parse_account(&created).map_or(SignUpOutcome::WaitsForCode(id), SignUpOutcome::Made))
     }
 
     /// Verifies an email address with the code that was sent to it.
@@ -148,8 +151,8 @@ impl Marketplace {
         // The ID becomes part of a URL path, so it must be validated.
         let is_id = !id.is_empty() && id.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
         let path = is_id.then(|| format!("/users/{id}/proof")).ok_or(AccountError::InvalidId)?;
-        let said = self.anonymous_client()?.request(Method::POST, &path, Some(&json!({ "code": code }))).await;
-        self.parse_account(&said.map_err(AccountError::from_request)?).ok_or(AccountError::NoApiKey)
+        let response = self.anonymous_client()?.request(Method::POST, &path, Some(&json!({ "code": code }))).await;
+        self.parse_account(&response.map_err(AccountError::from_request)?).ok_or(AccountError::NoApiKey)
     }
 
     /// Rotates the account's API key. The marketplace rejects the previous key from then on.
@@ -159,14 +162,14 @@ impl Marketplace {
     /// Returns an error if there is no account or the marketplace does not issue a new key.
     pub async fn rotate_key(&self) -> Result<Account, AccountError> {
         let member = self.member().ok_or(AccountError::NoAccount)?;
-        let said =
+        let response =
             member.service.request(Method::POST, "/users/me/key", None).await.map_err(AccountError::from_request)?;
-        let account = self.parse_account(&said).ok_or(AccountError::NoApiKey)?;
+        let account = self.parse_account(&response).ok_or(AccountError::NoApiKey)?;
         Ok(Account { secret: member.secret.clone(), ..account })
     }
 
-    fn parse_account(&self, said: &Value) -> Option<Account> {
-        let api_key = said["api_key"].as_str()?.to_owned();
+    fn parse_account(&self, response: &Value) -> Option<Account> {
+        let api_key = response["api_key"].as_str()?.to_owned();
         let instead_of = key_fingerprint(&self.configured_key());
         Some(Account { secret: api_key.clone(), api_key, instead_of })
     }

@@ -40,7 +40,7 @@ impl Marketplace {
     ///
     /// Returns [`Error::BadPass`] if the pass is not valid for this gateway.
     pub fn authenticate_buyer(&self, headers: &HeaderMap) -> Result<BuyerRequest, Error> {
-        let bad = |why: PassError| Error::BadPass { why: why.to_string() };
+        let bad = |cause: PassError| Error::BadPass { why: cause.to_string() };
         // This is not the buyer's fault, so return an error that makes its gateway try another supplier.
         let nothing_sold = || Error::NoSupplier { why: "this gateway no longer sells the model".to_owned() };
         let member = self.member().filter(|member| member.is_selling()).ok_or_else(nothing_sold)?;
@@ -74,13 +74,13 @@ impl BuyerRequest {
         let key_id = derive_id("pass", &pass.id);
         let budget = Some(QuotaLimit::hard(pass.max_nano_usd));
         // A renewed pass has a larger budget and a later expiry, so the expiry serves as the version.
-        let of_pass = TenantLimits {
+        let pass_limits = TenantLimits {
             quotas: Quotas::default().with(QuotaWindow::Total.budget(), budget),
             ..TenantLimits::unlimited(Scope { kind: ScopeKind::Key, id: key_id }, pass.until_s)
         };
-        let of_all = Scope { kind: ScopeKind::Team, id: derive_id("sold", &publication.pool) };
+        let all_buyers = Scope { kind: ScopeKind::Team, id: derive_id("sold", &publication.pool) };
         let version = member.began_s.saturating_add(member.agreement().version);
-        let of_all = buyer_limits(limits, u64::from(publication.share_percent), of_all, version);
+        let all_buyers = buyer_limits(limits, u64::from(publication.share_percent), all_buyers, version);
         Arc::new(Caller {
             key_id,
             key_name: format!("buyer {}", pass.buyer).into(),
@@ -90,7 +90,7 @@ impl BuyerRequest {
             tier: Tier::External,
             priority: BUYER_PRIORITY,
             ceiling: BUYER_PRIORITY,
-            tenants: Arc::new([of_pass, of_all]),
+            tenants: Arc::new([pass_limits, all_buyers]),
             session: None,
             models: ModelPatterns::new([&pass.model]),
             scopes: Scopes::default(),
@@ -109,15 +109,15 @@ impl BuyerRequest {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::BadPass`] if verification fails, or [`Error::KeysUndecided`] if there is no leader.
+    /// Returns [`Error::BadPass`] if verification fails, or [`Error::IdempotencyUnavailable`] if there is no leader.
     pub async fn accept(&self, headers: &HeaderMap, body: &str, own: [u8; 16]) -> Result<(Deal, RunningSale), Error> {
         let Self { member, pass, publication } = self;
         let request = header_text(headers, &REQUEST_ID_HEADER);
         let signed = header_text(headers, &SIGNATURE_HEADER);
         let (at_s, signature) = signed.split_once('.').unwrap_or_default();
-        let asked = Request { pass: &pass.id, id: request, body, at_s: at_s.parse().unwrap_or(0) };
-        let checked = pass.verify_request(&asked, signature, clock::wall_us() / 1_000_000);
-        checked.map_err(|why| Error::BadPass { why: why.to_string() })?;
+        let signed_request = Request { pass: &pass.id, id: request, body, at_s: at_s.parse().unwrap_or(0) };
+        let checked = pass.verify_request(&signed_request, signature, clock::wall_us() / 1_000_000);
+        checked.map_err(|cause| Error::BadPass { why: cause.to_string() })?;
         let claim = Op::Claim {
             key: derive_id(&pass.id, request),
             node: NodeId(member.leader.group().identity().node_id),
@@ -131,33 +131,33 @@ impl BuyerRequest {
             Err(_) => return Err(Error::KeysUndecided),
         }
         let sale = member.sales.start(&publication.pool.as_str().into());
-        let proof = json!({ "body": body, "at_s": asked.at_s, "signature": signature });
-        let of = [request.to_owned(), pass.id.clone()];
+        let proof = json!({ "body": body, "at_s": signed_request.at_s, "signature": signature });
+        let ids = [request.to_owned(), pass.id.clone()];
         let deal =
-            Deal::for_sale(&member.reports, of, &pass.model.as_str().into(), pass.price, (proof, sale.ended.clone()));
+            Deal::for_sale(&member.reports, ids, &pass.model.as_str().into(), pass.price, (proof, sale.ended.clone()));
         Ok((deal, sale))
     }
 }
 
-fn derive_id(of: &str, name: &str) -> [u8; 16] {
-    let hash = Sha256::new().chain_update(of).chain_update([0]).chain_update(name).finalize();
+fn derive_id(kind: &str, name: &str) -> [u8; 16] {
+    let hash = Sha256::new().chain_update(kind).chain_update([0]).chain_update(name).finalize();
     std::array::from_fn(|at| hash[at])
 }
 
 /// Returns `percent` of a pool's limits, to be shared by all buyers.
 fn buyer_limits(limits: &PoolLimits, percent: u64, scope: Scope, version: u64) -> TenantLimits {
-    let of = |units: u64| (units.saturating_mul(percent) / 100).max(1);
+    let share = |units: u64| (units.saturating_mul(percent) / 100).max(1);
     let bucket = |limit: Option<BucketLimit>| {
         limit.map(|mut limit| {
-            limit.rate.units = of(limit.rate.units);
-            limit.burst = of(limit.burst);
+            limit.rate.units = share(limit.rate.units);
+            limit.burst = share(limit.burst);
             limit
         })
     };
     TenantLimits {
         requests: bucket(limits.requests),
         tokens: bucket(limits.tokens),
-        concurrent: limits.concurrent.map(of),
+        concurrent: limits.concurrent.map(share),
         ..TenantLimits::unlimited(scope, version)
     }
 }

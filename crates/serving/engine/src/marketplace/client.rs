@@ -77,36 +77,36 @@ impl MarketplaceClient {
 
     async fn request_with_timeout(
         &self,
-        within: Duration,
+        timeout: Duration,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, MarketplaceError> {
-        let mut request = self.http.request(method, format!("{}{path}", self.base_url)).timeout(within);
+        let mut request = self.http.request(method, format!("{}{path}", self.base_url)).timeout(timeout);
         if !self.key.is_empty() {
             request = request.bearer_auth(&self.key);
         }
         if let Some(body) = body {
             request = request.json(body);
         }
-        let away = |error: reqwest::Error| MarketplaceError::Away(net::root_cause(&error.without_url()));
-        let mut answer = request.send().await.map_err(away)?;
-        let status = answer.status();
+        let unavailable = |error: reqwest::Error| MarketplaceError::Away(net::root_cause(&error.without_url()));
+        let mut response = request.send().await.map_err(unavailable)?;
+        let status = response.status();
         let mut read = Vec::new();
-        while let Some(piece) = answer.chunk().await.map_err(away)? {
-            read.extend_from_slice(&piece);
+        while let Some(chunk) = response.chunk().await.map_err(unavailable)? {
+            read.extend_from_slice(&chunk);
             if read.len() > RESPONSE_BYTES_MAX {
                 return Err(MarketplaceError::Away("the response is too large".to_owned()));
             }
         }
-        let said: Value = serde_json::from_slice(&read).unwrap_or_default();
+        let parsed: Value = serde_json::from_slice(&read).unwrap_or_default();
         let message = || {
             let message =
-                said["error"]["message"].as_str().map(|text| text.chars().filter(|c| !c.is_control()).take(300));
+                parsed["error"]["message"].as_str().map(|text| text.chars().filter(|c| !c.is_control()).take(300));
             message.map_or_else(|| format!("HTTP status {}", status.as_u16()), Iterator::collect)
         };
         match status.as_u16() {
-            200..=299 => Ok(said),
+            200..=299 => Ok(parsed),
             400..=499 if status.as_u16() != 429 => Err(MarketplaceError::Refused(message())),
             _ => Err(MarketplaceError::Away(message())),
         }

@@ -37,8 +37,8 @@ struct Terms {
 enum Side {
     /// The buyer, which signs a receipt for the tokens it received and adds their cost to `spent`.
     Buyer { signing: Arc<SigningKey>, spent: Arc<AtomicU64> },
-    /// The supplier, which keeps proof of the request in `asked`. `ended` is canceled if the supplier reclaims the
-    /// capacity.
+    /// The supplier, which keeps proof of the request in `request_proof`. `preempted` is canceled if the supplier
+    /// reclaims the capacity.
     Supplier { asked: Value, ended: CancellationToken },
 }
 
@@ -58,9 +58,9 @@ impl Deal {
         [request, pass]: [String; 2],
         model: &Arc<str>,
         price: Price,
-        (asked, ended): (Value, CancellationToken),
+        (request_proof, preempted): (Value, CancellationToken),
     ) -> Self {
-        Self::new(reports, [request, pass], model, price, Side::Supplier { asked, ended })
+        Self::new(reports, [request, pass], model, price, Side::Supplier { asked: request_proof, ended: preempted })
     }
 
     fn new(reports: &Reports, [request, pass]: [String; 2], model: &Arc<str>, price: Price, side: Side) -> Self {
@@ -79,14 +79,14 @@ impl Deal {
         }))
     }
 
-    /// Reports the token counts of a response that has completed, or that was interrupted if `is_cut` is set.
-    pub fn end(&self, prompt: u64, completion: u64, is_cut: bool) {
+    /// Reports the token counts of a response that has completed, or that was interrupted if `is_interrupted` is set.
+    pub fn end(&self, prompt: u64, completion: u64, is_interrupted: bool) {
         let Terms { reports, request, pass, model, price, side, commission, report_written } = &*self.0;
         let tokens = Tokens { prompt, completion };
         let mut row = json!({
             "request_id": request, "pass_id": pass, "model": &**model, "prompt_tokens": prompt, "completion_tokens": completion,
         });
-        if is_cut {
+        if is_interrupted {
             row["cut"] = true.into();
         }
         let written = match side {

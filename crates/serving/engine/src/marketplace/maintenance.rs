@@ -57,12 +57,12 @@ impl Marketplace {
     }
 
     async fn run(&self, reporter: &Reporter) {
-        let [mut look, mut alive, mut health] =
+        let [mut next_poll, mut next_heartbeat, mut health] =
             [Duration::ZERO, Duration::ZERO, clock::boot() + HEALTH_REPORT_INTERVAL];
-        let mut rests_until = Duration::ZERO;
+        let mut backoff_until = Duration::ZERO;
         loop {
             if let Some(member) = self.member() {
-                if is_due(&mut look, POLL_INTERVAL) {
+                if is_due(&mut next_poll, POLL_INTERVAL) {
                     member.reload_agreement().await;
                     if member.is_buying() {
                         member.supply.check_health().await;
@@ -74,11 +74,11 @@ impl Marketplace {
                 }
                 if !takes_part {
                     reporter.skip();
-                } else if clock::boot() >= rests_until {
-                    let attended = member.send_updates(&mut alive).await;
+                } else if clock::boot() >= backoff_until {
+                    let attended = member.send_updates(&mut next_heartbeat).await;
                     reporter.report(&attended);
                     if attended.is_err() {
-                        rests_until = clock::boot() + FAILURE_BACKOFF;
+                        backoff_until = clock::boot() + FAILURE_BACKOFF;
                     }
                 }
             }
@@ -112,10 +112,10 @@ impl Member {
     /// Notifies the other nodes to reload the agreement. A node that does not respond reloads it within seconds anyway.
     pub(super) async fn notify_peers(&self) {
         let group = self.leader.group();
-        let own = group.identity().node_id;
-        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own);
-        let told = others.map(|id| group.exchange(id, AgreementCall.request(), PEER_RELOAD_TIMEOUT));
-        join_all(told).await;
+        let own_id = group.identity().node_id;
+        let others = group.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
+        let notifications = others.map(|id| group.exchange(id, AgreementCall.request(), PEER_RELOAD_TIMEOUT));
+        join_all(notifications).await;
     }
 
     /// Registers the cluster's public signing key if the gateway buys or sells and has not registered it yet. Any node
@@ -132,14 +132,14 @@ impl Member {
 
     async fn register_key(&self) -> Result<(), String> {
         let signing = self.signing_key().ok_or("the cluster has no ID yet")?;
-        let said = json!({ "public_key": signing.public_key().to_string() });
-        self.request(Method::PUT, "/users/me/gateway-key", Some(&said)).await?;
+        let body = json!({ "public_key": signing.public_key().to_string() });
+        self.request(Method::PUT, "/users/me/gateway-key", Some(&body)).await?;
         self.is_introduced.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Sends pending usage reports. On the leader, also sends the signing key, the listings and the heartbeat.
-    async fn send_updates(&self, alive: &mut Duration) -> Result<(), String> {
+    async fn send_updates(&self, next_heartbeat: &mut Duration) -> Result<(), String> {
         // Reports go first, so that responses are paid for even if publishing fails.
         while self.reports.send_pending(&self.service).await? > 0 {}
         if !self.leader.group().leadership().borrow().is_leader {
@@ -149,7 +149,7 @@ impl Member {
             self.register_key().await?;
         }
         self.publish().await?;
-        if self.is_selling() && is_due(alive, HEARTBEAT_INTERVAL) {
+        if self.is_selling() && is_due(next_heartbeat, HEARTBEAT_INTERVAL) {
             let here = json!({ "endpoint": self.market().endpoint });
             match self.service.request(Method::POST, "/services/alive", Some(&here)).await {
                 // Older marketplace versions reject heartbeats.
@@ -179,14 +179,14 @@ impl Member {
         let endpoint = self.market().endpoint.trim_end_matches('/').to_owned();
         // Include the effective region. If the gateway's region changes, buyers who are restricted to the previous
         // region must find out.
-        let placed = |mut publication: Publication| {
+        let with_region = |mut publication: Publication| {
             if publication.region.is_empty() {
                 publication.region.clone_from(&self.market().region);
             }
             (publication.pool.clone(), publication)
         };
         let wanted: BTreeMap<String, Publication> = match self.is_selling() {
-            true => self.publications().map(placed).collect(),
+            true => self.publications().map(with_region).collect(),
             false => BTreeMap::new(),
         };
         let is_listed = |listed: &ListedOffer| {
@@ -204,7 +204,7 @@ impl Member {
             }
             listed.remove(pool);
         }
-        let mut refused = Ok(());
+        let mut result = Ok(());
         for (pool, publication) in &wanted {
             if listed.contains_key(pool) {
                 continue;
@@ -219,26 +219,26 @@ impl Member {
             if !publication.reference.is_empty() {
                 service["reference"] = publication.reference.as_str().into();
             }
-            let said = match self.request(Method::POST, "/services", Some(&service)).await {
-                Ok(said) => said,
+            let response = match self.request(Method::POST, "/services", Some(&service)).await {
+                Ok(response) => response,
                 Err(cause) => {
-                    refused = Err(format!("{pool}: {cause}"));
+                    result = Err(format!("{pool}: {cause}"));
                     continue;
                 }
             };
-            let id = said["id"].as_str().unwrap_or_default().to_owned();
-            signing_key = said["signing_key"].as_str().map(str::to_owned);
+            let id = response["id"].as_str().unwrap_or_default().to_owned();
+            signing_key = response["signing_key"].as_str().map(str::to_owned);
             let offer = ListedOffer { id, publication: publication.clone(), endpoint: endpoint.clone() };
             listed.insert(pool.clone(), offer);
             tracing::info!(pool, "published a model on the marketplace");
         }
         if listed == agreement.listed && signing_key == agreement.signing_key {
-            return refused;
+            return result;
         }
         let change = agreement::change(&self.identity, |it| {
             (it.listed, it.signing_key) = (listed.clone(), signing_key.clone());
         });
         self.cache_agreement(change.await.map_err(|error| error.to_string())?);
-        refused
+        result
     }
 }

@@ -222,7 +222,7 @@ impl Marketplace {
     ///
     /// Returns [`Error::NoSupplier`] if the marketplace is disabled or discovery fails.
     pub async fn suppliers(&self, model: &Arc<str>, caller: &Caller) -> Result<Vec<Arc<Target>>, Error> {
-        let none = |why: String| Error::NoSupplier { why };
+        let none = |reason: String| Error::NoSupplier { why: reason };
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
         let (found, _) = member.supply.get(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
@@ -251,14 +251,14 @@ impl Marketplace {
         let pass = supplier.pass();
         let at_s = clock::wall_us() / 1_000_000;
         let body = hex::encode(Sha256::digest(body));
-        let lasting = pass.lasting.as_ref().filter(|_| pass.until_s <= at_s);
-        let sealed = lasting.unwrap_or(&pass.sealed);
-        let said = Request { pass: &pass.id, id: request, body: &body, at_s }.headers(sealed, &signing);
+        let long_lived = pass.lasting.as_ref().filter(|_| pass.until_s <= at_s);
+        let signed_pass = long_lived.unwrap_or(&pass.sealed);
+        let header_values = Request { pass: &pass.id, id: request, body: &body, at_s }.headers(signed_pass, &signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
-        let [Some(pass_sealed), Some(id), Some(signature)] = said.map(header) else { return None };
-        let headers = [pass_sealed, id, signature];
-        let of = [request.to_owned(), pass.id.clone()];
-        let deal = Deal::for_purchase(&member.reports, &signing, of, supplier);
+        let [Some(pass_header), Some(id), Some(signature)] = header_values.map(header) else { return None };
+        let headers = [pass_header, id, signature];
+        let ids = [request.to_owned(), pass.id.clone()];
+        let deal = Deal::for_purchase(&member.reports, &signing, ids, supplier);
         if supplier.needs_renewal() {
             let supply = member.supply.clone();
             let model = supplier.model.clone();
@@ -396,8 +396,8 @@ impl Member {
     }
 
     /// Returns whether the current terms are accepted. A reply given by command overrides the configuration.
-    fn has_accepted_terms(&self, said: Option<&TermsReply>) -> bool {
-        match said {
+    fn has_accepted_terms(&self, terms_reply: Option<&TermsReply>) -> bool {
+        match terms_reply {
             Some(reply) => reply.agrees && reply.terms == TERMS_VERSION,
             None => self.market().enabled && self.market().consent == TERMS_VERSION,
         }

@@ -129,18 +129,18 @@ impl Reports {
 
     async fn send(&self, service: &MarketplaceClient, rows: Vec<(PathBuf, Value)>) -> Result<usize, String> {
         let (files, rows): (Vec<PathBuf>, Vec<Value>) = rows.into_iter().unzip();
-        let answer = service.send_reports(&json!({ "rows": rows })).await;
-        let answer = answer.map_err(|cause| cause.to_string())?;
-        let said = answer["rows"].as_array().cloned().unwrap_or_default();
-        if said.len() != files.len() {
+        let response = service.send_reports(&json!({ "rows": rows })).await;
+        let response = response.map_err(|cause| cause.to_string())?;
+        let row_results = response["rows"].as_array().cloned().unwrap_or_default();
+        if row_results.len() != files.len() {
             return Err("the marketplace did not acknowledge every usage report".to_owned());
         }
-        for row in said.iter().filter(|row| row["state"] == "refused") {
+        for row in row_results.iter().filter(|row| row["state"] == "refused") {
             tracing::warn!(request = %row["request_id"], problem = %row["problem"], "the marketplace rejected a usage report");
         }
         // A file that cannot be deleted is sent again, but the marketplace counts it only once.
         jobs::blocking::run(move || files.iter().for_each(|file| _ = std::fs::remove_file(file))).await;
-        Ok(said.len())
+        Ok(row_results.len())
     }
 }
 

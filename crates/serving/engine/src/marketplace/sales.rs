@@ -36,17 +36,17 @@ pub struct RunningSale {
 impl Sales {
     pub(super) fn start(&self, pool: &Arc<str>) -> RunningSale {
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
-        let ended = CancellationToken::new();
-        let sale = Sale { pool: pool.clone(), ended: ended.clone() };
+        let preempted = CancellationToken::new();
+        let sale = Sale { pool: pool.clone(), ended: preempted.clone() };
         self.0.running.lock().insert(number, sale);
-        RunningSale { sales: self.clone(), number, ended }
+        RunningSale { sales: self.clone(), number, ended: preempted }
     }
 
     /// Preempts the newest sale in `pool`. Returns `false` if there is none.
     pub(super) fn preempt_newest(&self, pool: &str) -> bool {
         let running = self.0.running.lock();
-        let youngest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
-        youngest.inspect(|sale| sale.ended.cancel()).is_some()
+        let newest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
+        newest.inspect(|sale| sale.ended.cancel()).is_some()
     }
 }
 

@@ -95,17 +95,17 @@ struct Inner {
 
 impl SupplierCache {
     pub(super) fn open(service: MarketplaceClient, config: &gateway_config::Marketplace, file: PathBuf) -> Self {
-        let is_kept = config.offline_mode || config.degradation_mode == MarketplaceMode::Cached;
-        let said: BTreeMap<String, DiscoveryResponse> = match private_file::read(&file) {
-            Ok(said) => said.filter(|_| is_kept).unwrap_or_default(),
+        let is_persistent = config.offline_mode || config.degradation_mode == MarketplaceMode::Cached;
+        let discovery: BTreeMap<String, DiscoveryResponse> = match private_file::read(&file) {
+            Ok(discovery) => discovery.filter(|_| is_persistent).unwrap_or_default(),
             Err(error) => {
                 tracing::warn!(path = %file.display(), %error, "failed to read the saved list of suppliers");
                 BTreeMap::new()
             }
         };
-        let known = said.iter().map(|(model, said)| {
-            let suppliers = suppliers(&said.providers, &[]);
-            (Arc::from(model.as_str()), CachedSuppliers { at_us: said.at_us, suppliers, failed: None })
+        let known = discovery.iter().map(|(model, discovery)| {
+            let suppliers = suppliers(&discovery.providers, &[]);
+            (Arc::from(model.as_str()), CachedSuppliers { at_us: discovery.at_us, suppliers, failed: None })
         });
         Self(Arc::new(Inner {
             service,
@@ -113,9 +113,9 @@ impl SupplierCache {
             away: Mutex::default(),
             mode: config.degradation_mode,
             is_offline: config.offline_mode,
-            file: is_kept.then_some(file),
+            file: is_persistent.then_some(file),
             known: Mutex::new(known.collect()),
-            said: Mutex::new(said),
+            said: Mutex::new(discovery),
             asking: tokio::sync::Mutex::default(),
         }))
     }
@@ -158,15 +158,15 @@ impl SupplierCache {
     /// unavailable.
     pub(super) async fn check_health(&self) {
         if self.0.mode == MarketplaceMode::FailClosed && !self.0.is_offline {
-            let answer = self.0.service.request(Method::GET, "/health", None).await;
-            *self.0.away.lock() = answer.err();
+            let response = self.0.service.request(Method::GET, "/health", None).await;
+            *self.0.away.lock() = response.err();
         }
     }
 
     /// Fetches new passes for a model whose current passes are exhausted or nearly exhausted.
     pub(super) async fn renew_passes(&self, model: &Arc<str>) {
         if !self.0.is_offline {
-            // `ask` logs any failure. The current passes stay in use for as long as they are valid.
+            // `discover` logs any failure. The current passes stay in use for as long as they are valid.
             let _ = self.discover(model, RENEWAL_INTERVAL_US).await;
         }
     }
@@ -210,10 +210,10 @@ impl SupplierCache {
             return Err(cause);
         }
         // The terms that the operator accepted allow sending only these fields.
-        let wanted = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
-        let answer = self.0.service.request(Method::POST, "/v1/marketplace/discover", Some(&wanted)).await;
-        let read = answer.and_then(|mut said| {
-            let providers = serde_json::from_value::<Vec<DiscoveredSupplier>>(said["providers"].take());
+        let query = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
+        let response = self.0.service.request(Method::POST, "/v1/marketplace/discover", Some(&query)).await;
+        let read = response.and_then(|mut discovery| {
+            let providers = serde_json::from_value::<Vec<DiscoveredSupplier>>(discovery["providers"].take());
             providers.map_err(|error| MarketplaceError::Away(format!("the response cannot be parsed: {error}")))
         });
         match read {
@@ -233,13 +233,13 @@ impl SupplierCache {
         }
     }
 
-    async fn store(&self, model: &str, said: DiscoveryResponse) {
+    async fn store(&self, model: &str, discovery: DiscoveryResponse) {
         let Some(file) = self.0.file.clone() else { return };
         let inner = self.0.clone();
         let model = model.to_owned();
         jobs::blocking::run(move || {
             let mut all = inner.said.lock();
-            all.insert(model, said);
+            all.insert(model, discovery);
             let written = serde_json::to_vec(&*all).map_err(std::io::Error::other);
             if let Err(error) = written.and_then(|bytes| private_file::write(&file, &bytes)) {
                 tracing::warn!(path = %file.display(), %error, "failed to save the list of suppliers; it will be lost on restart");

@@ -7,12 +7,12 @@ use ledger::state::{ReplicaRow, ReplicaStatus, State};
 /// Writes the desired and current replica counts, and the capacity and usage of each replica.
 pub fn write(out: &mut Vec<u8>, replicas: &Replicas) {
     replicas.with_state(|state| {
-        let mut wanted = Family::gauge(
+        let mut desired = Family::gauge(
             out,
             "tokligence_replicas_wanted",
             "Replicas that a model needs for its running and queued requests.",
         );
-        state.replica_sets().for_each(|(model, set)| wanted.write_series(&[("model", model)], set.wanted));
+        state.replica_sets().for_each(|(model, set)| desired.write_series(&[("model", model)], set.wanted));
         let mut there = Family::gauge(out, "tokligence_replicas", "Current number of replicas of a model.");
         for (model, set) in state.replica_sets() {
             for status in

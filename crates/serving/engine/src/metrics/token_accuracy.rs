@@ -24,7 +24,7 @@ impl TokenAccuracy {
 
     /// Records the ratio of the gateway's token count for a prompt to the provider's count.
     pub fn record(&self, tokenizer: Tokenizer, counted: u64, reported: u64) {
-        let ratio = self.0.iter().find(|(own, _)| *own == tokenizer);
+        let ratio = self.0.iter().find(|(candidate, _)| *candidate == tokenizer);
         if let Some((_, ratio)) = ratio.filter(|_| reported > 0) {
             ratio.observe(counted as f64 / reported as f64);
         }

@@ -59,7 +59,7 @@ impl<T> FairQueue<T> {
             Entry::Occupied(mut items) => items.get_mut().push_back(queued),
             Entry::Vacant(items) => {
                 items.insert(VecDeque::from([queued]));
-                let first = self.turns.range((class.priority, 0, 0)..).next().map(|(turn, _)| *turn);
+                let first = self.turns.range((class.priority, 0, 0)..).next().map(|(position, _)| *position);
                 let now = first.filter(|(priority, ..)| *priority == class.priority).map_or(0, |(_, time, _)| time);
                 self.schedule(class, now + cost);
             }
@@ -73,8 +73,8 @@ impl<T> FairQueue<T> {
     /// Takes an item of the class whose turn it is: the newest if `newest_first` returns true for the class, and
     /// otherwise the oldest.
     pub(super) fn pop_in_order(&mut self, newest_first: impl FnOnce(Class) -> bool) -> Option<QueuedItem<T>> {
-        let (turn, class) = self.turns.first_key_value()?;
-        self.pop_at(*turn, newest_first(*class))
+        let (position, class) = self.turns.first_key_value()?;
+        self.pop_at(*position, newest_first(*class))
     }
 
     pub(super) fn contains(&self, class: Class) -> bool {
@@ -85,18 +85,18 @@ impl<T> FairQueue<T> {
     pub(super) fn pop_small_backlog(&mut self, backlog_max: usize) -> Option<QueuedItem<T>> {
         let (highest, ..) = *self.turns.first_key_value()?.0;
         let mut turns = self.turns.iter().take_while(|((priority, ..), _)| *priority == highest);
-        let (turn, _) = turns.find(|(_, class)| self.items[*class].len() <= backlog_max)?;
-        self.pop_at(*turn, false)
+        let (position, _) = turns.find(|(_, class)| self.items[*class].len() <= backlog_max)?;
+        self.pop_at(*position, false)
     }
 
-    fn pop_at(&mut self, turn: SchedulePosition, newest: bool) -> Option<QueuedItem<T>> {
-        let class = self.turns.remove(&turn)?;
+    fn pop_at(&mut self, position: SchedulePosition, newest: bool) -> Option<QueuedItem<T>> {
+        let class = self.turns.remove(&position)?;
         let items = self.items.get_mut(&class)?;
         let queued = if newest { items.pop_back() } else { items.pop_front() }?;
         self.len -= 1;
         // The next item from the back is not known yet, so the class pays for the one that it took.
         match items.front().map(|next| if newest { queued.cost } else { next.cost }) {
-            Some(cost) => self.schedule(class, turn.1 + cost),
+            Some(cost) => self.schedule(class, position.1 + cost),
             None => _ = self.items.remove(&class),
         }
         Some(queued)

@@ -3,8 +3,8 @@
 //!
 //! The allowance of starts per round halves after a long round and grows after a short one. A request that waits too
 //! long is shed, and as in `CoDel` the limit is shorter for a standing queue than for a burst. The 503 responses are
-//! paced, because a client that retries at once would otherwise use the CPU for rejections. A key that is being shed
-//! has its newest requests served first.
+//! paced, because a client that retries immediately would otherwise use the CPU for rejections. A key that is being
+//! shed has its newest requests served first.
 
 use super::fair_queue::{Class, FairQueue, QueuedItem};
 use ledger::model::Priority;

@@ -78,13 +78,13 @@ impl ReplicaFinder {
         if let Ok(token) = tokio::fs::read_to_string(dir.join("token")).await {
             request = request.bearer_auth(token.trim());
         }
-        let answer = request
+        let response = request
             .send()
             .await
             .map_err(|_| "cannot connect to the Kubernetes API; check `kubernetes_url` and `ca.crt`")?;
         self.of_kubernetes = Some(client);
-        match answer.status().as_u16() {
-            200 => answer
+        match response.status().as_u16() {
+            200 => response
                 .json::<Value>()
                 .await
                 .ok()

@@ -51,8 +51,8 @@ impl Engine<'_> {
     pub(super) async fn fetch_capacity(&self) -> Result<EngineMetrics, EngineError> {
         for path in ["/props", "/get_server_info", "/info", "/api/version"] {
             let (status, text) = self.get(path).await?;
-            let said = serde_json::from_str(&text).ok().filter(|_| status.is_success());
-            if let Some(size) = said.and_then(|said| parse_capacity(path, &said)) {
+            let parsed = serde_json::from_str(&text).ok().filter(|_| status.is_success());
+            if let Some(size) = parsed.and_then(|parsed| parse_capacity(path, &parsed)) {
                 return Ok(size);
             }
         }
@@ -69,12 +69,12 @@ impl Engine<'_> {
         if status == StatusCode::SERVICE_UNAVAILABLE {
             return Err(EngineError::Status("/metrics", status.as_u16()));
         }
-        let said = if status.is_success() { gauges::read(&text, size) } else { size };
+        let reported = if status.is_success() { gauges::read(&text, size) } else { size };
         let chosen = |number: u32| (number > 0).then_some(number);
         Ok(EngineMetrics {
-            slots: chosen(config.slots).or(said.slots),
-            kv_tokens: chosen(config.kv_tokens).or(said.kv_tokens),
-            ..said
+            slots: chosen(config.slots).or(reported.slots),
+            kv_tokens: chosen(config.kv_tokens).or(reported.kv_tokens),
+            ..reported
         })
     }
 
@@ -85,14 +85,14 @@ impl Engine<'_> {
         url.set_path(&format!("{}{path}", root.strip_suffix("/v1").unwrap_or(root)));
         let mut request = reqwest::Request::new(http::Method::GET, url);
         self.target.add_key_header(request.headers_mut());
-        let asked = async {
+        let exchange = async {
             let (head, body) =
                 self.client.send_side_request(request).await.map_err(|_| EngineError::Unreachable)?.into_parts();
             let body =
                 Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
             Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
         };
-        tokio::time::timeout(RESPONSE_TIMEOUT, asked).await.unwrap_or(Err(EngineError::Late))
+        tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or(Err(EngineError::Late))
     }
 }
 
@@ -105,21 +105,21 @@ impl Engine<'_> {
 /// - TGI: `Info` in `router/src/lib.rs`. Later releases do not report the memory size.
 /// - Ollama: the FAQ. Ollama runs one request at a time unless `OLLAMA_NUM_PARALLEL` is higher, and no route reports
 ///   that setting.
-fn parse_capacity(path: &str, said: &Value) -> Option<EngineMetrics> {
+fn parse_capacity(path: &str, parsed: &Value) -> Option<EngineMetrics> {
     let number =
         |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok()).filter(|&number| number > 0);
     let (slots, kv_tokens) = match path {
         "/props" => {
-            let slots = number(&said["total_slots"])?;
+            let slots = number(&parsed["total_slots"])?;
             let contexts = if slots == LLAMA_SHARED_SLOTS { 1 } else { slots };
             (
                 Some(slots),
-                number(&said["default_generation_settings"]["n_ctx"]).map(|each| each.saturating_mul(contexts)),
+                number(&parsed["default_generation_settings"]["n_ctx"]).map(|each| each.saturating_mul(contexts)),
             )
         }
-        "/get_server_info" => (number(&said["max_running_requests"]), Some(number(&said["max_total_num_tokens"])?)),
-        "/info" => (Some(number(&said["max_concurrent_requests"])?), number(&said["max_batch_total_tokens"])),
-        _ => (said["version"].is_string().then_some(Some(1))?, None),
+        "/get_server_info" => (number(&parsed["max_running_requests"]), Some(number(&parsed["max_total_num_tokens"])?)),
+        "/info" => (Some(number(&parsed["max_concurrent_requests"])?), number(&parsed["max_batch_total_tokens"])),
+        _ => (parsed["version"].is_string().then_some(Some(1))?, None),
     };
     Some(EngineMetrics { slots, kv_tokens, ..EngineMetrics::default() })
 }

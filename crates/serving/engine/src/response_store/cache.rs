@@ -48,13 +48,13 @@ impl ResponseStore {
         new: bool,
     ) -> Option<CacheLookup> {
         let key = std::array::from_fn(|at| name[at]);
-        let asked = std::array::from_fn(|at| name[16 + at]);
-        let keyed = KeyedRequest { owner: owner(terms.scope), key, asked };
-        let look = async {
+        let request_hash = std::array::from_fn(|at| name[16 + at]);
+        let keyed = KeyedRequest { owner: owner(terms.scope), key, asked: request_hash };
+        let lookup = async {
             // Another request can claim the key between two steps, so try several times.
             for _ in 0..3 {
                 if let Some(claim) = self.current_claim(key) {
-                    if claim.asked == asked
+                    if claim.asked == request_hash
                         && !new
                         && let Ok(Some(stored)) = self.fetch_response(claim.node, claim.request).await
                     {
@@ -67,13 +67,13 @@ impl ResponseStore {
                     return None;
                 }
                 let ttl_us = terms.ttl_s.saturating_mul(1_000_000);
-                if let ClaimResult::AnswerRight(right) = self.claim_with_ttl(keyed, id, ttl_us).await.ok()? {
-                    return Some(CacheLookup::Miss(right));
+                if let ClaimResult::AnswerRight(acquired) = self.claim_with_ttl(keyed, id, ttl_us).await.ok()? {
+                    return Some(CacheLookup::Miss(acquired));
                 }
             }
             None
         };
-        tokio::time::timeout(LOOKUP_TIMEOUT, look).await.ok()?
+        tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()?
     }
 
     fn has_claims_left(&self) -> bool {

@@ -41,28 +41,28 @@ struct OwnedFiles {
 }
 
 impl DiskSpace {
-    /// Creates a tracker with a capacity of `most` bytes.
-    pub(super) fn new(most: u64) -> Self {
-        Self { most, held: Mutex::default() }
+    /// Creates a tracker with a capacity of `capacity_bytes` bytes.
+    pub(super) fn new(capacity_bytes: u64) -> Self {
+        Self { most: capacity_bytes, held: Mutex::default() }
     }
 
     /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
     /// overall. Returns `None` if the response does not fit even after eviction.
     pub(super) fn allocate(&self, owner: Owner, name: ResponseFileId, bytes: u64) -> Option<Vec<ResponseFileId>> {
         let size = bytes.div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
-        let mut held = self.held.lock();
-        let mut gone = Vec::new();
+        let mut usage = self.held.lock();
+        let mut removed = Vec::new();
         loop {
-            let own = held.owners.get(&owner).map_or(0, |owned| owned.total);
-            let whose = match bytes_to_free(own, held.total, size, self.most)? {
-                0 if held.total + size <= self.most - reserve(self.most) => break,
-                0 => held.oldest_owner()?,
+            let owner_bytes = usage.owners.get(&owner).map_or(0, |owned| owned.total);
+            let evicted_owner = match bytes_to_free(owner_bytes, usage.total, size, self.most)? {
+                0 if usage.total + size <= self.most - reserve(self.most) => break,
+                0 => usage.oldest_owner()?,
                 _ => owner,
             };
-            gone.extend(held.remove_first(whose));
+            removed.extend(usage.remove_first(evicted_owner));
         }
-        held.add(owner, name, size);
-        Some(gone)
+        usage.add(owner, name, size);
+        Some(removed)
     }
 
     /// Returns the number of an owner's responses and the space that they use.
@@ -72,21 +72,21 @@ impl DiskSpace {
 
     /// Stops tracking an owner's responses and returns their names.
     pub(super) fn remove_owner(&self, owner: Owner) -> Vec<ResponseFileId> {
-        let mut held = self.held.lock();
-        let owned = held.owners.remove(&owner).unwrap_or_default();
-        held.total -= owned.total;
+        let mut usage = self.held.lock();
+        let owned = usage.owners.remove(&owner).unwrap_or_default();
+        usage.total -= owned.total;
         owned.answers.into_keys().collect()
     }
 
     /// Stops tracking the responses of all requests older than `name`.
     pub(super) fn remove_before(&self, name: ResponseFileId) {
-        let mut held = self.held.lock();
-        let held = &mut *held;
-        held.owners.retain(|_, owned| {
+        let mut usage = self.held.lock();
+        let usage = &mut *usage;
+        usage.owners.retain(|_, owned| {
             let later = owned.answers.split_off(&name);
-            let gone: u64 = std::mem::replace(&mut owned.answers, later).values().sum();
-            owned.total -= gone;
-            held.total -= gone;
+            let removed: u64 = std::mem::replace(&mut owned.answers, later).values().sum();
+            owned.total -= removed;
+            usage.total -= removed;
             owned.total > 0
         });
     }
@@ -99,10 +99,10 @@ impl DiskSpace {
             for file in files {
                 let file = file?;
                 let mut name = ResponseFileId::default();
-                let is_answer =
+                let is_response =
                     file.file_name().to_str().is_some_and(|text| hex::decode_to_slice(text, &mut name).is_ok());
                 // A file that was deleted during the scan uses no space.
-                if let (true, Ok(about)) = (is_answer, file.metadata()) {
+                if let (true, Ok(about)) = (is_response, file.metadata()) {
                     let size = about.len().div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
                     self.held.lock().add(owner(&file.path()).unwrap_or_default(), name, size);
                 }

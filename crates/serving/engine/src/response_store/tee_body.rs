@@ -44,10 +44,13 @@ impl ResponseCopy {
 
 impl TeeBody {
     /// Wraps a response so that its body is copied while it is sent.
-    pub fn wrap(response: Response<Body>, right: ResponseClaim) -> Response<Body> {
+    pub fn wrap(response: Response<Body>, claim: ResponseClaim) -> Response<Body> {
         let (head, body) = response.into_parts();
-        let copy =
-            ResponseCopy { kept: SavedResponse::from_head(&head, right.request()), right, bytes: BytesMut::new() };
+        let copy = ResponseCopy {
+            kept: SavedResponse::from_head(&head, claim.request()),
+            right: claim,
+            bytes: BytesMut::new(),
+        };
         Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), held: None }))
     }
 
@@ -79,8 +82,8 @@ impl http_body::Body for TeeBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         loop {
-            if let Some((keeping, _)) = &mut self.held {
-                ready!(keeping.as_mut().poll(cx));
+            if let Some((saving, _)) = &mut self.held {
+                ready!(saving.as_mut().poll(cx));
                 let last = self.held.take().and_then(|(_, last)| last);
                 return Poll::Ready(last.map(|last| Ok(Frame::data(last))));
             }
@@ -114,8 +117,8 @@ impl Drop for TeeBody {
     fn drop(&mut self) {
         // Without a runtime, the process is exiting and the response cannot be stored.
         let Ok(runtime) = Handle::try_current() else { return };
-        if let Some((keeping, _)) = self.held.take() {
-            runtime.spawn(keeping);
+        if let Some((saving, _)) = self.held.take() {
+            runtime.spawn(saving);
         }
         let (Some(mut inner), Some(mut copy)) = (self.inner.take(), self.copy.take()) else { return };
         runtime.spawn(async move {

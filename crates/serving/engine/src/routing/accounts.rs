@@ -44,7 +44,7 @@ pub struct ConversationAccounts(Mutex<LruCache<u64, SignatureOrigin>>);
 
 impl Default for ConversationAccounts {
     fn default() -> Self {
-        // An unbounded cache allocates on demand. `note` enforces the size limit.
+        // An unbounded cache allocates on demand. `record` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }

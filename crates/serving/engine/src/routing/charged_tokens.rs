@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The smoothing factor. Each prompt has a weight of `1 / MEMORY` in the moving average.
+/// The smoothing factor. Each prompt has a weight of `1 / SMOOTHING_FACTOR` in the moving average.
 const SMOOTHING_FACTOR: u64 = 32;
 
 /// Decaying sums of the input tokens that the gateway counted and of the tokens that were finally charged to the

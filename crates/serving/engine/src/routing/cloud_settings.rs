@@ -37,8 +37,8 @@ impl CloudSettings {
     ) -> Option<Box<Self>> {
         let api = target.cloud()?;
         let mut root = Url::parse(&target.base_url).ok()?;
-        let own = if api == Cloud::Azure { "/deployments/" } else { "/anthropic/v1" };
-        let above = root.path().split_once(own).map(|(above, _)| above.to_owned());
+        let path_marker = if api == Cloud::Azure { "/deployments/" } else { "/anthropic/v1" };
+        let above = root.path().split_once(path_marker).map(|(above, _)| above.to_owned());
         Some(Box::new(Self {
             api,
             identity,
@@ -79,13 +79,13 @@ impl CloudSettings {
 
     /// Returns the API version and beta features to forward from an Anthropic client's headers.
     pub fn claude_headers(&self, headers: &HeaderMap) -> ClaudeHeaders {
-        let said = headers
+        let requested = headers
             .get_all(BETA_HEADER)
             .iter()
             .filter_map(|value| value.to_str().ok())
             .flat_map(|list| list.split(','));
         let mut betas: Vec<String> = Vec::new();
-        for beta in said
+        for beta in requested
             .map(str::trim)
             .filter_map(|beta| if self.takes_all_betas { Some(beta) } else { self.api.beta_name(beta) })
         {

@@ -24,12 +24,12 @@ pub struct KeyHeaderFormat {
 
 impl KeyHeaderFormat {
     /// Returns the key header format of an API format. Azure's variant of the OpenAI API uses a different header.
-    pub fn for_dialect(dialect: Dialect, is_azures: bool) -> Self {
-        let (name, before) = match dialect.family().vendor().key {
-            _ if is_azures => ("api-key", ""),
+    pub fn for_dialect(dialect: Dialect, is_azure: bool) -> Self {
+        let (name, prefix) = match dialect.family().vendor().key {
+            _ if is_azure => ("api-key", ""),
             key => key,
         };
-        Self { name: HeaderName::from_static(name), before }
+        Self { name: HeaderName::from_static(name), before: prefix }
     }
 
     /// Builds the header for `key`. Returns `None` if the key is empty.
@@ -107,11 +107,11 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    pub(crate) fn new(form: KeyHeaderFormat, configured: Option<Credential>) -> Self {
-        let in_force = ActiveKeys { credential: configured.clone(), before: None };
+    pub(crate) fn new(header_format: KeyHeaderFormat, configured: Option<Credential>) -> Self {
+        let active = ActiveKeys { credential: configured.clone(), before: None };
         let logged_us = AtomicU64::new(0);
         let previous_first_until_us = AtomicU64::new(0);
-        Self { form, configured, in_force: RwLock::new(in_force), logged_us, previous_first_until_us }
+        Self { form: header_format, configured, in_force: RwLock::new(active), logged_us, previous_first_until_us }
     }
 
     /// Returns the keys that are currently in effect.
@@ -120,8 +120,8 @@ impl Credentials {
     }
 
     /// Replaces the keys for future requests.
-    pub fn set(&self, in_force: ActiveKeys) {
-        *self.in_force.write() = in_force;
+    pub fn set(&self, active: ActiveKeys) {
+        *self.in_force.write() = active;
     }
 
     /// Returns the key to try first and the key to retry with if the provider rejects the first.
@@ -174,9 +174,9 @@ impl Credentials {
 /// # Errors
 ///
 /// Returns an error if the secret cannot be read or is not a valid header value.
-pub(crate) fn resolve_key(form: &KeyHeaderFormat, key: &Secret) -> Result<Option<Credential>, String> {
+pub(crate) fn resolve_key(header_format: &KeyHeaderFormat, key: &Secret) -> Result<Option<Credential>, String> {
     let key = key.reveal().map_err(|cause| format!("api_key: {cause}"))?;
-    form.credential(&key).map_err(|problem| format!("api_key: {problem}"))
+    header_format.credential(&key).map_err(|problem| format!("api_key: {problem}"))
 }
 
 #[cfg(test)]

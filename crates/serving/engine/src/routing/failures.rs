@@ -36,12 +36,14 @@ impl Cause {
     pub(crate) fn from_failure(failure: &CallFailure) -> Self {
         let causes = || failure.causes();
         let io = causes().filter_map(|cause| cause.downcast_ref::<std::io::Error>()).map(std::io::Error::kind);
-        let says = |word: &str| causes().any(|cause| cause.to_string().to_lowercase().contains(word));
+        let mentions = |word: &str| causes().any(|cause| cause.to_string().to_lowercase().contains(word));
         match () {
             () if failure.is_timeout() => Self::Timeout,
             () if io.clone().any(|kind| kind == std::io::ErrorKind::ConnectionRefused) => Self::Refused,
-            () if says("dns error") || says("failed to lookup") => Self::Dns,
-            () if failure.is_connect() && (says("certificate") || says("tls") || says("handshake")) => Self::Tls,
+            () if mentions("dns error") || mentions("failed to lookup") => Self::Dns,
+            () if failure.is_connect() && (mentions("certificate") || mentions("tls") || mentions("handshake")) => {
+                Self::Tls
+            }
             () => Self::Connection,
         }
     }
@@ -133,10 +135,10 @@ pub struct FailureStats {
 }
 
 impl FailureStats {
-    pub(crate) fn record_failure(&self, cause: Cause, said: String) {
+    pub(crate) fn record_failure(&self, cause: Cause, message: String) {
         self.counts[cause as usize].fetch_add(1, Ordering::Relaxed);
         self.in_a_row.fetch_add(1, Ordering::Relaxed);
-        *self.last.lock() = Some(said);
+        *self.last.lock() = Some(message);
     }
 
     pub(crate) fn record_success(&self) {

@@ -19,7 +19,7 @@ const DETECTION_WINDOW: Duration = Duration::from_secs(60);
 /// The callers that a target has rejected with 403 since its last successful response.
 #[derive(Debug, Default)]
 pub struct ForbiddenCallers {
-    /// The caller IDs, each with the time of its latest 403. The list never has more than `CALLERS` entries.
+    /// The caller IDs, each with the time of its latest 403. The list never has more than `CALLER_THRESHOLD` entries.
     callers: Mutex<Vec<([u8; 16], Instant)>>,
     /// The length of `callers`, which lets a successful request skip the lock.
     count: AtomicUsize,

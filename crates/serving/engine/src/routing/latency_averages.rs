@@ -36,7 +36,7 @@ impl LatencyAverages {
         let seconds = wait.as_secs_f64();
         let pause = self.at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
         self.calls += 1.0;
-        let mean_of = |most: f64| 1.0 / most.min(self.calls);
+        let mean_of = |samples_max: f64| 1.0 / samples_max.min(self.calls);
         let is_learning = self.calls <= BASELINE_SAMPLES;
         let usual = if is_learning {
             1.0 / self.calls
@@ -73,18 +73,18 @@ impl LatencyAverages {
 
     /// Returns the thresholds after which a lack of responses marks the target as unresponsive.
     ///
-    /// The threshold is at least `least`, however fast the target usually is. It is higher before the first response,
-    /// because reasoning models are slow.
-    pub(super) fn stall_thresholds(&self, least: Duration) -> StallThresholds {
-        let least = if self.at.is_some() { least } else { least * 3 };
+    /// The threshold is at least `threshold_min`, however fast the target usually is. It is higher before the first
+    /// response, because reasoning models are slow.
+    pub(super) fn stall_thresholds(&self, threshold_min: Duration) -> StallThresholds {
+        let threshold_min = if self.at.is_some() { threshold_min } else { threshold_min * 3 };
         let usual = self.baseline().unwrap_or_default();
-        StallThresholds { silence: least.max(usual * 2), together: (least * 6).max(usual * 12) }
+        StallThresholds { silence: threshold_min.max(usual * 2), together: (threshold_min * 6).max(usual * 12) }
     }
 
-    /// Returns the timeout for a request that probes whether the target has recovered. `least` is the same as for
-    /// `patience`.
-    pub(super) fn trial_timeout(&self, least: Duration) -> Duration {
-        self.baseline().map_or(least * 3, |usual| (least / 3).max(usual * 4))
+    /// Returns the timeout for a request that probes whether the target has recovered. `threshold_min` is the same as
+    /// for `stall_thresholds`.
+    pub(super) fn trial_timeout(&self, threshold_min: Duration) -> Duration {
+        self.baseline().map_or(threshold_min * 3, |usual| (threshold_min / 3).max(usual * 4))
     }
 }
 

@@ -31,7 +31,7 @@ const NAMED_WINDOWS: [(&str, u64); 6] =
 /// One rate limit as reported by a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProviderLimit {
-    /// The remaining units, out of a total of `most`.
+    /// The remaining units, out of a total of `limit`.
     pub(super) units: u64,
     pub(super) most: Option<u64>,
     /// The time until the limit is fully replenished.
@@ -68,15 +68,15 @@ pub(super) fn is_limit_header(name: &str) -> bool {
 
 fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
     if let Some(rest) = name.strip_prefix("anthropic-ratelimit-") {
-        let (kind, what) = rest.rsplit_once('-')?;
+        let (kind, attribute) = rest.rsplit_once('-')?;
         let kind = ["requests", "tokens", "input-tokens", "output-tokens"].iter().position(|known| *known == kind)?;
-        return Some(LimitHeaderName { kind, window_s: Some(60), is_bare: false, what });
+        return Some(LimitHeaderName { kind, window_s: Some(60), is_bare: false, what: attribute });
     }
-    if let Some(what) = name.strip_prefix("x-tokenlimit-") {
-        return Some(LimitHeaderName { kind: 1, window_s: None, is_bare: true, what });
+    if let Some(attribute) = name.strip_prefix("x-tokenlimit-") {
+        return Some(LimitHeaderName { kind: 1, window_s: None, is_bare: true, what: attribute });
     }
     let rest = name.strip_prefix("x-ratelimit-")?;
-    let Some((what, kind)) = rest.split_once('-') else {
+    let Some((attribute, kind)) = rest.split_once('-') else {
         return Some(LimitHeaderName { kind: 0, window_s: None, is_bare: true, what: rest });
     };
     let window = NAMED_WINDOWS.iter().find_map(|(end, window_s)| Some((kind.strip_suffix(end)?, *window_s)));
@@ -86,7 +86,7 @@ fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
         "tokens" => 1,
         _ => return None,
     };
-    Some(LimitHeaderName { kind, window_s, is_bare: false, what })
+    Some(LimitHeaderName { kind, window_s, is_bare: false, what: attribute })
 }
 
 /// Returns the reported limit of each type.
@@ -105,19 +105,19 @@ pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<Provide
             found.len() - 1
         });
         let text = text.trim();
-        let said = &mut found[at].1;
+        let raw = &mut found[at].1;
         match name.what {
-            "limit" => said.most = text.parse().ok(),
-            "remaining" => said.units = text.parse().ok(),
-            "reset" => said.reset = Some(text),
-            "renewalperiod" => said.renewal_s = text.parse().ok().filter(|&window_s| window_s > 0),
+            "limit" => raw.most = text.parse().ok(),
+            "remaining" => raw.units = text.parse().ok(),
+            "reset" => raw.reset = Some(text),
+            "renewalperiod" => raw.renewal_s = text.parse().ok().filter(|&window_s| window_s > 0),
             _ => {}
         }
     }
     let now_us = server_now(headers, wall_us);
     let mut limits = [None::<ProviderLimit>; LIMIT_KINDS];
-    for (name, said) in found {
-        let Some(limit) = parse_limit(name, said, now_us) else { continue };
+    for (name, raw) in found {
+        let Some(limit) = parse_limit(name, raw, now_us) else { continue };
         let known = &mut limits[name.kind];
         if known.is_none_or(|known| (limit.units, limit.window_s) < (known.units, known.window_s)) {
             *known = Some(limit);
@@ -126,23 +126,23 @@ pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<Provide
     limits
 }
 
-fn parse_limit(name: LimitHeaderName<'_>, said: RawLimit<'_>, now_us: u64) -> Option<ProviderLimit> {
-    let units = said.units?;
-    let most = said.most;
+fn parse_limit(name: LimitHeaderName<'_>, raw: RawLimit<'_>, now_us: u64) -> Option<ProviderLimit> {
+    let units = raw.units?;
+    let maximum = raw.most;
     // Mistral reports limits of zero for an account that is not set up yet. Its error responses are more informative.
-    if most == Some(0) {
+    if maximum == Some(0) {
         return None;
     }
-    let used = most.map_or(1.0, |most| most.saturating_sub(units) as f64 / most as f64);
-    let window_s = name.window_s.or(said.renewal_s);
-    let (full_in, is_moment) = match said.reset {
+    let used = maximum.map_or(1.0, |maximum| maximum.saturating_sub(units) as f64 / maximum as f64);
+    let window_s = name.window_s.or(raw.renewal_s);
+    let (full_in, is_timestamp) = match raw.reset {
         Some(text) => parse_reset(text, now_us, name.window_s.is_some() || name.is_bare)?,
         // Without a reset time, assume that the limit refills evenly, as it does at all other providers.
         None => (Duration::from_secs(window_s.or(name.is_bare.then_some(1))?).mul_f64(used), false),
     };
-    let by_second = (name.is_bare && !is_moment).then_some(1);
+    let by_second = (name.is_bare && !is_timestamp).then_some(1);
     let window_s = window_s.or(by_second).unwrap_or_else(|| infer_window(full_in, used));
-    Some(ProviderLimit { units, most, full_in, window_s })
+    Some(ProviderLimit { units, most: maximum, full_in, window_s })
 }
 
 /// Infers a limit's window in seconds, given that the fraction `used` refills in `full_in`.

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 /// The maximum backoff. After this time, one request tests whether the upstream is still limiting.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// The ledger enforces a provider's limit reduced by `1 / MARGIN`, because requests take varying times to reach the
-/// provider.
+/// The ledger enforces a provider's limit reduced by `1 / MARGIN_DIVISOR`, because requests take varying times to reach
+/// the provider.
 const MARGIN_DIVISOR: u64 = 50;
 
 /// The backoff after a 429 that specifies no retry delay.
@@ -46,7 +46,7 @@ struct ReportedLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RemainingLimit {
     units: u64,
-    /// The time at which the limit is fully replenished to `most`, if that total was reported.
+    /// The time at which the limit is fully replenished to `limit`, if that total was reported.
     full_at: Instant,
     most: Option<u64>,
     since: Instant,
@@ -55,10 +55,10 @@ struct RemainingLimit {
 impl RemainingLimit {
     /// Returns the time at which `units` are available, assuming that the limit refills evenly until `full_at`.
     fn available_at(&self, units: u64) -> Instant {
-        let Some(most) = self.most.filter(|&most| most > self.units) else { return self.full_at };
+        let Some(maximum) = self.most.filter(|&maximum| maximum > self.units) else { return self.full_at };
         let span = self.full_at.saturating_duration_since(self.since);
         let missing = units.saturating_sub(self.units);
-        let used = most - self.units;
+        let used = maximum - self.units;
         self.since + span.mul_f64((missing as f64 / used as f64).min(1.0))
     }
 }
@@ -81,18 +81,18 @@ impl Pacer {
         if !self.is_known.load(Ordering::Acquire) {
             return None;
         }
-        let said = self.said.lock();
-        let limits = said.limits.iter().zip(TAKES_TOKENS).filter_map(|(left, takes_tokens)| {
+        let reported = self.said.lock();
+        let limits = reported.limits.iter().zip(TAKES_TOKENS).filter_map(|(left, takes_tokens)| {
             let left = left.as_ref()?;
             let units = if takes_tokens { tokens } else { 1 };
             // A request that can never fit is sent anyway, so that the upstream rejects it.
-            let fits = left.most.is_none_or(|most| units <= most);
+            let fits = left.most.is_none_or(|maximum| units <= maximum);
             (units > left.units && fits).then(|| left.available_at(units))
         });
         let lasts = |until: Instant| until.saturating_duration_since(now).min(BACKOFF_MAX);
-        let without_room = limits.max().map_or(Duration::ZERO, lasts);
-        let refused = said.rest_until.map_or(Duration::ZERO, lasts);
-        let rest = PacingDelay { lasts: without_room.max(refused), has_no_room: !without_room.is_zero() };
+        let exhausted_for = limits.max().map_or(Duration::ZERO, lasts);
+        let backoff = reported.rest_until.map_or(Duration::ZERO, lasts);
+        let rest = PacingDelay { lasts: exhausted_for.max(backoff), has_no_room: !exhausted_for.is_zero() };
         (!rest.lasts.is_zero()).then_some(rest)
     }
 
@@ -123,10 +123,10 @@ impl Pacer {
 
     /// Updates the state from a response's status and headers. `wall_us` is the wall-clock equivalent of `now`.
     pub(crate) fn record_response(&self, status: u16, headers: &HeaderMap, now: Instant, wall_us: u64) {
-        let refused = matches!(status, 429 | 503 | 529);
+        let is_rejected = matches!(status, 429 | 503 | 529);
         let names_limits = headers.keys().any(|name| limit_headers::is_limit_header(name.as_str()));
         let unsaid = || (status == 429).then_some(DEFAULT_BACKOFF);
-        let rest = if refused { retry_after(headers, wall_us).or_else(unsaid) } else { None };
+        let rest = if is_rejected { retry_after(headers, wall_us).or_else(unsaid) } else { None };
         if !names_limits && rest.is_none() {
             if self.has_reported_limits() && status < 400 {
                 self.said.lock().without_credit_until = None;
@@ -134,19 +134,19 @@ impl Pacer {
             return;
         }
         let limits = limit_headers::parse_limits(headers, wall_us);
-        let mut said = self.said.lock();
+        let mut reported = self.said.lock();
         for (left, ProviderLimit { units, most, full_in, .. }) in
-            said.limits.iter_mut().zip(limits).filter_map(|(left, said)| Some((left, said?)))
+            reported.limits.iter_mut().zip(limits).filter_map(|(left, reported)| Some((left, reported?)))
         {
             *left = Some(RemainingLimit { units, full_at: now + full_in.min(BACKOFF_MAX), most, since: now });
         }
         if status < 400 {
-            said.without_credit_until = None;
+            reported.without_credit_until = None;
         }
         if let Some(rest) = rest {
-            said.rest_until = Some(now + rest.min(BACKOFF_MAX));
+            reported.rest_until = Some(now + rest.min(BACKOFF_MAX));
         }
-        drop(said);
+        drop(reported);
         self.is_known.store(true, Ordering::Release);
     }
 
@@ -166,12 +166,12 @@ const RATE_INDEXES: [usize; LIMIT_KINDS] = [1, 0, 2, 3];
 /// reset times imply the same behavior.
 pub(crate) fn provider_report(status: u16, headers: &HeaderMap, wall_us: u64) -> ProviderReport {
     let (mut limits, mut left): (ByRate<Option<BucketLimit>>, _) = ([None; 4], [None; 4]);
-    for (said, place) in limit_headers::parse_limits(headers, wall_us).into_iter().zip(RATE_INDEXES) {
-        let Some(said) = said else { continue };
-        left[place] = Some(said.units);
-        limits[place] = said.most.map(|most| {
-            let units = most - most / MARGIN_DIVISOR;
-            BucketLimit { rate: Rate { units, per_us: said.window_s * 1_000_000 }, burst: units }
+    for (reported, place) in limit_headers::parse_limits(headers, wall_us).into_iter().zip(RATE_INDEXES) {
+        let Some(reported) = reported else { continue };
+        left[place] = Some(reported.units);
+        limits[place] = reported.most.map(|maximum| {
+            let units = maximum - maximum / MARGIN_DIVISOR;
+            BucketLimit { rate: Rate { units, per_us: reported.window_s * 1_000_000 }, burst: units }
         });
     }
     let rest = retry_after(headers, wall_us).unwrap_or(DEFAULT_BACKOFF);

@@ -143,10 +143,12 @@ impl Pools {
         let written = self.served_config().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
         let target = gateway_config::Target { name, base_url: base.to_string(), ..written };
         let target = Target::new(&pool.label, &target, true, None).ok()?;
-        if let (TargetLocation::Http { credentials, .. }, TargetLocation::Http { credentials: own, .. }) =
-            (&target.place, &pool.first_target().place)
+        if let (
+            TargetLocation::Http { credentials, .. },
+            TargetLocation::Http { credentials: target_credentials, .. },
+        ) = (&target.place, &pool.first_target().place)
         {
-            credentials.set(own.active());
+            credentials.set(target_credentials.active());
         }
         Some(target)
     }
@@ -228,17 +230,17 @@ impl Table {
         let mut client_headers = Vec::new();
         let patterns: HashMap<&str, &Arc<Pool>> =
             before.1.wildcards.iter().map(|(.., pool)| (&*pool.label, pool)).collect();
-        for (label, wanted) in config.pools() {
+        for (label, configured_as) in config.pools() {
             let known = before.0.provider.local.pools.get(label);
             let known = known.zip(before.1.exact.get(label).or_else(|| patterns.get(label).copied()));
             let built = match known {
-                Some((same, pool)) if same == wanted => Ok(pool.clone()),
+                Some((same, pool)) if same == configured_as => Ok(pool.clone()),
                 _ => {
                     let silence = Duration::from_millis(config.circuit.silent_ms);
                     let settings = (config.upstream.retry_budget_percent, silence);
-                    let known = |target: &_| reusable_target(label, wanted, target, known?);
+                    let known = |target: &_| reusable_target(label, configured_as, target, known?);
                     let identity = |target: &_| before.1.identities.for_target(target, config);
-                    Pool::new(label, wanted, settings, accounts.clone(), known, identity).map(Arc::new)
+                    Pool::new(label, configured_as, settings, accounts.clone(), known, identity).map(Arc::new)
                 }
             };
             let pool = match built {
@@ -268,17 +270,17 @@ impl Table {
     }
 }
 
-/// Returns the target of the previous pool whose configuration equals `wanted`, if any.
+/// Returns the target of the previous pool whose configuration equals `configured_as`, if any.
 fn reusable_target(
     label: &str,
     pool: &gateway_config::Pool,
-    wanted: &gateway_config::Target,
+    configured_as: &gateway_config::Target,
     (before, built): (&gateway_config::Pool, &Arc<Pool>),
 ) -> Option<Arc<Target>> {
     if pool.targets.is_empty() != before.targets.is_empty() {
         return None;
     }
-    let place = before.targets(label).iter().position(|target| target == wanted)?;
+    let place = before.targets(label).iter().position(|target| target == configured_as)?;
     built.targets.get(place).cloned()
 }
 

@@ -26,10 +26,10 @@ impl Default for PromptPrefixes {
 
 impl PromptPrefixes {
     fn check_and_record(&self, hash: u64, now: Instant) -> bool {
-        let mut beginnings = self.0.lock();
-        let last = beginnings.put(hash, now);
-        if beginnings.len() > PREFIXES_MAX.get() {
-            beginnings.pop_lru();
+        let mut prefixes = self.0.lock();
+        let last = prefixes.put(hash, now);
+        if prefixes.len() > PREFIXES_MAX.get() {
+            prefixes.pop_lru();
         }
         last.is_some_and(|last| now < last + PROMPT_CACHE_TTL)
     }

@@ -34,7 +34,8 @@ struct ResponsivenessState {
     waiting: PerStreamMode<u32>,
     times: PerStreamMode<LatencyAverages>,
     silence: StallDetector,
-    /// The time up to which `silence` has been updated. `waited` is the last time at which a request was waiting.
+    /// The time up to which `stall_detector` has been updated. `last_waiting_at` is the last time at which a request
+    /// was waiting.
     reckoned: Option<Instant>,
     waited: Option<Instant>,
     /// The number of the request that is probing an unresponsive target, and the time until which no other request can
@@ -44,60 +45,60 @@ struct ResponsivenessState {
 }
 
 impl ResponsivenessState {
-    fn update(&mut self, least: Duration, now: Instant) {
+    fn update(&mut self, threshold_min: Duration, now: Instant) {
         // Requests can get here in a different order than they read the clock.
         let span = now.saturating_duration_since(self.reckoned.unwrap_or(now)).min(UPDATE_GAP_MAX);
         self.reckoned = self.reckoned.max(Some(now));
-        if self.waiting != [0, 0] && !least.is_zero() {
-            let patience = self.times.map(|times| times.stall_thresholds(least));
-            self.silence.advance(span, [0, 1].map(|kind| (self.waiting[kind], patience[kind])));
+        if self.waiting != [0, 0] && !threshold_min.is_zero() {
+            let thresholds = self.times.map(|times| times.stall_thresholds(threshold_min));
+            self.silence.advance(span, [0, 1].map(|kind| (self.waiting[kind], thresholds[kind])));
             self.waited = self.reckoned;
         }
     }
 }
 
 impl Responsiveness {
-    pub(super) fn new(patience: Duration) -> Self {
-        Self { patience, ..Self::default() }
+    pub(super) fn new(stall_threshold_min: Duration) -> Self {
+        Self { patience: stall_threshold_min, ..Self::default() }
     }
 
     /// Records the start of an upstream request.
     pub fn start_request(&self, streamed: bool, now: Instant) -> PendingResponse {
         let kind = usize::from(streamed);
-        let mut record = self.record.lock();
-        record.update(self.patience, now);
-        record.waiting[kind] += 1;
+        let mut state = self.record.lock();
+        state.update(self.patience, now);
+        state.waiting[kind] += 1;
         PendingResponse { at: self.clone(), kind, began: now }
     }
 
     /// Returns the time for which the target has been unresponsive, or `None` if it is not known to be unresponsive.
     pub fn stall_duration(&self, now: Instant) -> Option<Duration> {
-        let mut record = self.record.lock();
-        record.update(self.patience, now);
-        record.silence.is_stalled().then_some(record.silence.lasts)
+        let mut state = self.record.lock();
+        state.update(self.patience, now);
+        state.silence.is_stalled().then_some(state.silence.lasts)
     }
 
     /// Returns the time for which the target has been unresponsive and the number of waiting requests, if a request was
     /// recently affected.
     pub fn recent_stall(&self, now: Instant) -> Option<(Duration, u32)> {
         let lasts = self.stall_duration(now)?;
-        let record = self.record.lock();
-        record.waited.filter(|at| now.saturating_duration_since(*at) < STALL_REPORT_TTL)?;
-        Some((lasts, record.waiting.iter().sum()))
+        let state = self.record.lock();
+        state.waited.filter(|at| now.saturating_duration_since(*at) < STALL_REPORT_TTL)?;
+        Some((lasts, state.waiting.iter().sum()))
     }
 
     /// Acquires the exclusive right to probe an unresponsive target. Returns `None` while another request is probing.
     pub(crate) fn try_start_trial(&self, streamed: bool, now: Instant) -> Option<TrialPermit> {
-        let mut record = self.record.lock();
-        if record.trial.is_some_and(|(_, until)| now < until) {
+        let mut state = self.record.lock();
+        if state.trial.is_some_and(|(_, until)| now < until) {
             return None;
         }
-        record.trials += 1;
-        let number = record.trials;
-        let patience = record.times[usize::from(streamed)].trial_timeout(self.patience);
+        state.trials += 1;
+        let number = state.trials;
+        let timeout = state.times[usize::from(streamed)].trial_timeout(self.patience);
         // The right expires, so that a request that stalls after the response headers does not block other probes.
-        record.trial = Some((number, now + 2 * patience));
-        drop(record);
+        state.trial = Some((number, now + 2 * timeout));
+        drop(state);
         Some(TrialPermit { of: self.clone(), number })
     }
 
@@ -108,8 +109,8 @@ impl Responsiveness {
 
     /// Returns the expected wait of the next request, based on the latest responses.
     pub(crate) fn expected_wait(&self, streamed: bool, now: Instant) -> Option<Duration> {
-        let record = self.record.lock();
-        record.times[usize::from(streamed)].expected_wait(record.waiting == [0, 0], now)
+        let state = self.record.lock();
+        state.times[usize::from(streamed)].expected_wait(state.waiting == [0, 0], now)
     }
 
     /// Returns the long-term average wait.
@@ -123,8 +124,8 @@ impl Responsiveness {
     }
 }
 
-/// A guard for a request that awaits its first token. Dropping it without calling `answered` means that no response
-/// arrived.
+/// A guard for a request that awaits its first token. Dropping it without calling `record_response` means that no
+/// response arrived.
 #[derive(Debug)]
 pub struct PendingResponse {
     at: Responsiveness,
@@ -133,23 +134,23 @@ pub struct PendingResponse {
 }
 
 impl PendingResponse {
-    /// Records that a response has started. Its latency is recorded only if the model produced it (`is_models`),
+    /// Records that a response has started. Its latency is recorded only if the model produced it (`is_model_output`),
     /// because other responses are not representative.
-    pub fn record_response(self, is_models: bool, now: Instant) {
-        let mut record = self.at.record.lock();
-        record.update(self.at.patience, now);
-        record.silence = StallDetector::default();
-        if is_models {
-            record.times[self.kind].record(now.saturating_duration_since(self.began), now);
+    pub fn record_response(self, is_model_output: bool, now: Instant) {
+        let mut state = self.at.record.lock();
+        state.update(self.at.patience, now);
+        state.silence = StallDetector::default();
+        if is_model_output {
+            state.times[self.kind].record(now.saturating_duration_since(self.began), now);
         }
     }
 }
 
 impl Drop for PendingResponse {
     fn drop(&mut self) {
-        let mut record = self.at.record.lock();
-        record.update(self.at.patience, Instant::now());
-        record.waiting[self.kind] -= 1;
+        let mut state = self.at.record.lock();
+        state.update(self.at.patience, Instant::now());
+        state.waiting[self.kind] -= 1;
     }
 }
 
@@ -162,8 +163,8 @@ pub struct TrialPermit {
 
 impl Drop for TrialPermit {
     fn drop(&mut self) {
-        let mut record = self.of.record.lock();
-        record.trial = record.trial.filter(|(number, _)| *number != self.number);
+        let mut state = self.of.record.lock();
+        state.trial = state.trial.filter(|(number, _)| *number != self.number);
     }
 }
 

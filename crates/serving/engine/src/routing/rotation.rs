@@ -23,7 +23,7 @@ impl Rotation {
     /// Overrides the weights for future requests. A target for which `weight` returns `None` uses its configured
     /// weight.
     pub(super) fn set_weights(&self, weight: impl Fn(usize) -> Option<u32>) {
-        let weights = self.weights.iter().enumerate().map(|(target, own)| weight(target).unwrap_or(*own));
+        let weights = self.weights.iter().enumerate().map(|(target, configured)| weight(target).unwrap_or(*configured));
         let changed = cycle(&weights.collect::<Vec<_>>());
         if *self.cycle() != *changed {
             *self.cycle.write() = changed;
@@ -41,11 +41,11 @@ impl Rotation {
         if self.weights.len() > 1 { self.next.fetch_add(1, Ordering::Relaxed) % self.cycle().len() } else { 0 }
     }
 
-    /// Returns the targets in the order in which a request at position `turn` tries them. A target can appear more than
-    /// once.
-    pub(super) fn order_from(&self, turn: usize) -> impl Iterator<Item = usize> + use<> {
+    /// Returns the targets in the order in which a request at position `position` tries them. A target can appear more
+    /// than once.
+    pub(super) fn order_from(&self, position: usize) -> impl Iterator<Item = usize> + use<> {
         let cycle = self.cycle();
-        (0..cycle.len()).map(move |step| usize::from(cycle[(turn + step) % cycle.len()]))
+        (0..cycle.len()).map(move |step| usize::from(cycle[(position + step) % cycle.len()]))
     }
 }
 
@@ -58,9 +58,9 @@ fn cycle(weights: &[u32]) -> Arc<[u16]> {
     let rotation = (0..whole).map(|_| {
         due.iter_mut().zip(&parts).for_each(|(due, part)| *due += part);
         // Pick the target with the most accumulated weight. Ties go to the lowest index.
-        let most = (0..due.len()).rev().max_by_key(|&target| due[target]).unwrap_or(0);
-        due[most] -= whole;
-        u16::try_from(most).unwrap_or(u16::MAX)
+        let best = (0..due.len()).rev().max_by_key(|&target| due[target]).unwrap_or(0);
+        due[best] -= whole;
+        u16::try_from(best).unwrap_or(u16::MAX)
     });
     rotation.collect()
 }

@@ -23,7 +23,7 @@ pub(super) struct StallThresholds {
 pub(super) struct StallDetector {
     /// The time during which at least one request was waiting.
     pub(super) lasts: Duration,
-    /// The fractions of the two `StallThresholds` thresholds that have been used.
+    /// The fractions of the two `StallThresholds` that have been used.
     of_silence: f64,
     of_together: f64,
 }
@@ -32,11 +32,12 @@ impl StallDetector {
     /// Records that `span` passed without a response. `waiting` has the number of waiting requests and the thresholds
     /// for each response type.
     pub(super) fn advance(&mut self, span: Duration, waiting: [(u32, StallThresholds); 2]) {
-        let part = |of: Duration| span.as_secs_f64() / of.as_secs_f64();
+        let part = |threshold: Duration| span.as_secs_f64() / threshold.as_secs_f64();
         let waiting = waiting.iter().filter(|(calls, _)| *calls > 0);
         self.lasts += waiting.clone().next().map_or(Duration::ZERO, |_| span);
-        self.of_silence += waiting.clone().map(|(_, patience)| part(patience.silence)).fold(0.0, f64::max);
-        self.of_together += waiting.map(|(calls, patience)| f64::from(*calls) * part(patience.together)).sum::<f64>();
+        self.of_silence += waiting.clone().map(|(_, thresholds)| part(thresholds.silence)).fold(0.0, f64::max);
+        self.of_together +=
+            waiting.map(|(calls, thresholds)| f64::from(*calls) * part(thresholds.together)).sum::<f64>();
     }
 
     /// Returns whether the target is considered unresponsive.

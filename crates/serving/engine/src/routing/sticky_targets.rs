@@ -17,7 +17,7 @@ pub(crate) struct StickyTargets(Mutex<LruCache<u64, usize>>);
 
 impl Default for StickyTargets {
     fn default() -> Self {
-        // An unbounded cache allocates on demand. `note` enforces the size limit.
+        // An unbounded cache allocates on demand. `record` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }

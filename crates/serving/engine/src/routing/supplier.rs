@@ -34,7 +34,7 @@ pub struct Supplier {
 /// The statistics of requests to a supplier since the last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SupplierCalls {
-    /// The times to first byte of successful requests in milliseconds, up to `CALLS_MAX` samples.
+    /// The times to first byte of successful requests in milliseconds, up to `SAMPLES_MAX` samples.
     first_bytes_ms: Vec<u64>,
     answered: u64,
     failed: u64,
@@ -98,10 +98,10 @@ impl Supplier {
         *self.pass.write() = Arc::new(pass);
     }
 
-    /// Records a request's time to first byte, or a failure if `answered_after` is `None`.
-    pub(crate) fn record_call(&self, answered_after: Option<Duration>) {
+    /// Records a request's time to first byte, or a failure if `first_byte_time` is `None`.
+    pub(crate) fn record_call(&self, first_byte_time: Option<Duration>) {
         let mut calls = self.calls.lock();
-        match answered_after {
+        match first_byte_time {
             Some(time) => {
                 calls.answered += 1;
                 if calls.first_bytes_ms.len() < SAMPLES_MAX {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The initial estimate in tokens, which is also the lowest limit to which a response is ever capped.
 pub const INITIAL_OUTPUT_TOKENS: u64 = 1_024;
 
-/// The smoothing factor. Each response has a weight of `1 / MEMORY` in the moving average.
+/// The smoothing factor. Each response has a weight of `1 / SMOOTHING_FACTOR` in the moving average.
 const SMOOTHING_FACTOR: u64 = 32;
 
 /// A moving average of the output tokens per choice.

@@ -103,9 +103,9 @@ pub struct ResponseCounts {
 }
 
 impl ResponseCounts {
-    /// Creates the counter for a response. The matches in `of_request` have already been counted.
-    pub(crate) fn new(counts: Arc<Counts>, of_request: &Findings) -> Self {
-        let known = of_request.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
+    /// Creates the counter for a response. The matches in `request_findings` have already been counted.
+    pub(crate) fn new(counts: Arc<Counts>, request_findings: &Findings) -> Self {
+        let known = request_findings.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
         Self { counts, known: Mutex::new(known) }
     }
 
@@ -172,11 +172,11 @@ impl CountShipper {
 
     async fn write(&self, batch: &Batch) -> Result<(), sqlx::Error> {
         let mut change = self.database.begin().await?;
-        let begun = sql("INSERT INTO firewall_writers (writer, batch, at) VALUES ($1, $2, $3) \
+        let mark_batch = sql("INSERT INTO firewall_writers (writer, batch, at) VALUES ($1, $2, $3) \
                          ON CONFLICT (writer) DO UPDATE SET batch = excluded.batch, at = excluded.at \
                          WHERE firewall_writers.batch < excluded.batch");
-        let begun = begun.bind(self.writer).bind(self.number).bind(base::clock::wall_us());
-        if change.run(begun).await? == 0 {
+        let mark_batch = mark_batch.bind(self.writer).bind(self.number).bind(base::clock::wall_us());
+        if change.run(mark_batch).await? == 0 {
             // An earlier attempt committed this batch, but its acknowledgment was lost.
             return Ok(());
         }
@@ -184,11 +184,11 @@ impl CountShipper {
             move |query: Query| query.bind(*hour).bind(&**rule).bind(*mode).bind(*requests).bind(*found)
         });
         add(&mut change, "firewall_counts", &["hour", "rule", "mode"], &["requests", "found"], counts).await?;
-        let refusals = batch.refusals.iter().map(|((rule, team), refused)| {
+        let blocks = batch.refusals.iter().map(|((rule, team), blocked)| {
             let team = team.map(hex::encode).unwrap_or_default();
-            move |query: Query| query.bind(&**rule).bind(team.as_str()).bind(*refused)
+            move |query: Query| query.bind(&**rule).bind(team.as_str()).bind(*blocked)
         });
-        add(&mut change, "firewall_refusals", &["rule", "team"], &["refused"], refusals).await?;
+        add(&mut change, "firewall_refusals", &["rule", "team"], &["refused"], blocks).await?;
         change.commit().await
     }
 }

@@ -14,18 +14,18 @@ impl Firewall {
     /// Encrypts a text of the response `id` if any current rule redacts or blocks. Otherwise returns the text
     /// unchanged.
     pub(crate) fn encrypt(&self, id: &str, text: &str) -> String {
-        let in_force = self.active_rules();
-        let replaces = in_force
+        let active = self.active_rules();
+        let replaces = active
             .scanner
             .as_ref()
             .is_some_and(|scanner| scanner.rules().any(|(_, _, rule)| rule.strictest_mode().is_enforcing()));
-        let (Some(key), true, Ok(nonce)) = (key(&in_force), replaces, nonce()) else { return text.to_owned() };
-        let mut sealed = text.as_bytes().to_vec();
+        let (Some(key), true, Ok(nonce)) = (key(&active), replaces, nonce()) else { return text.to_owned() };
+        let mut ciphertext = text.as_bytes().to_vec();
         let is_sealed = key
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(id.as_bytes()), &mut sealed)
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(id.as_bytes()), &mut ciphertext)
             .is_ok();
         if is_sealed {
-            [ENCRYPTED_PREFIX, &STANDARD.encode([&nonce[..], &sealed].concat())].concat()
+            [ENCRYPTED_PREFIX, &STANDARD.encode([&nonce[..], &ciphertext].concat())].concat()
         } else {
             text.to_owned()
         }
@@ -33,9 +33,9 @@ impl Firewall {
 
     /// Decrypts a stored text. Returns `None` if this node lacks the key or the text was tampered with.
     pub(crate) fn decrypt(&self, id: &str, text: String) -> Option<String> {
-        let Some(sealed) = text.strip_prefix(ENCRYPTED_PREFIX) else { return Some(text) };
-        let mut sealed = STANDARD.decode(sealed).ok()?;
-        let (nonce, rest) = sealed.split_at_mut_checked(NONCE_LEN)?;
+        let Some(ciphertext) = text.strip_prefix(ENCRYPTED_PREFIX) else { return Some(text) };
+        let mut ciphertext = STANDARD.decode(ciphertext).ok()?;
+        let (nonce, rest) = ciphertext.split_at_mut_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
         let text = key(&self.active_rules())?.open_in_place(nonce, Aad::from(id.as_bytes()), rest).ok()?;
         String::from_utf8(text.to_vec()).ok()
@@ -47,8 +47,8 @@ fn nonce() -> Result<[u8; NONCE_LEN], getrandom::Error> {
     getrandom::fill(&mut nonce).map(|()| nonce)
 }
 
-fn key(in_force: &ActiveRules) -> Option<LessSafeKey> {
-    let secret = in_force.document.as_ref()?.secret;
+fn key(active: &ActiveRules) -> Option<LessSafeKey> {
+    let secret = active.document.as_ref()?.secret;
     let key = Sha256::new().chain_update(b"conversations").chain_update(secret).finalize();
     UnboundKey::new(&AES_256_GCM, &key).ok().map(LessSafeKey::new)
 }

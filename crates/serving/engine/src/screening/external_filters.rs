@@ -68,39 +68,39 @@ impl ExternalFilters {
     pub(crate) fn check<'a>(
         &'a self,
         by: (&'a Scanner, &'a Modes),
-        is_answer: bool,
+        is_response: bool,
         texts: Vec<FilterInput>,
     ) -> BoxFuture<'a, Result<Verdicts, Error>> {
-        Box::pin(self.check_all(by, is_answer, texts))
+        Box::pin(self.check_all(by, is_response, texts))
     }
 
     async fn check_all(
         &self,
         (scanner, modes): (&Scanner, &Modes),
-        is_answer: bool,
+        is_response: bool,
         texts: Vec<FilterInput>,
     ) -> Result<Verdicts, Error> {
         let mut all = Verdicts::default();
         if texts.is_empty() {
             return Ok(all);
         }
-        for (rule, name, of) in scanner.rules() {
+        for (rule, name, definition) in scanner.rules() {
             let mode = modes[usize::from(rule)];
-            let Some(filter) = Filter::for_rule(&of.finds).filter(|_| mode != Mode::Disabled) else { continue };
-            let source = Source { caller: &self.caller, request: self.request, is_answer };
-            let asked = texts.iter().filter(|one| !(one.is_tool && matches!(filter, Filter::Names(_))));
-            let texts: Vec<Text<'_>> = asked.map(|one| Text { text: &one.text, member: &one.member }).collect();
+            let Some(filter) = Filter::for_rule(&definition.finds).filter(|_| mode != Mode::Disabled) else { continue };
+            let source = Source { caller: &self.caller, request: self.request, is_answer: is_response };
+            let inputs = texts.iter().filter(|one| !(one.is_tool && matches!(filter, Filter::Names(_))));
+            let texts: Vec<Text<'_>> = inputs.map(|one| Text { text: &one.text, member: &one.member }).collect();
             match self.services.check(filter, &texts, source).await {
                 Ok(verdicts) => {
                     if verdicts.iter().any(|verdict| matches!(verdict, Verdict::InPart(_))) {
                         let service = filter.service();
-                        let refuses = mode.is_enforcing() && service.beyond != Some(UnreadablePolicy::Pass);
-                        if refuses && is_answer {
+                        let rejects = mode.is_enforcing() && service.beyond != Some(UnreadablePolicy::Pass);
+                        if rejects && is_response {
                             return Err(Error::RulesUnavailable);
                         }
                         all.unread.push((
                             name.clone(),
-                            refuses.then(|| service.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX)),
+                            rejects.then(|| service.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX)),
                         ));
                     }
                     for (Text { text, .. }, verdict) in texts.into_iter().zip(verdicts) {
@@ -123,7 +123,9 @@ impl ExternalFilters {
 
 /// Returns whether any enabled rule uses an external guardrail.
 pub(super) fn has_external_rules(scanner: &Scanner, modes: &Modes) -> bool {
-    scanner.rules().any(|(rule, _, of)| modes[usize::from(rule)] != Mode::Disabled && of.finds.service().is_some())
+    scanner
+        .rules()
+        .any(|(rule, _, definition)| modes[usize::from(rule)] != Mode::Disabled && definition.finds.service().is_some())
 }
 
 /// Returns the distinct texts in a body.
@@ -134,8 +136,8 @@ pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
             use std::hash::{BuildHasher, RandomState};
             static STATE: std::sync::LazyLock<RandomState> = std::sync::LazyLock::new(RandomState::new);
             if text.chars().any(char::is_alphanumeric) && self.1.insert(STATE.hash_one(text)) {
-                let member = place.member.chars().take(FIELD_NAME_CHARS_MAX).collect();
-                self.0.push(FilterInput { text: text.to_owned(), member, is_tool: self.2.contains(text) });
+                let field = place.member.chars().take(FIELD_NAME_CHARS_MAX).collect();
+                self.0.push(FilterInput { text: text.to_owned(), member: field, is_tool: self.2.contains(text) });
             }
             None
         }
@@ -173,12 +175,12 @@ impl Verdicts {
     ///
     /// Returns [`Error::Rule`] if such a rule rejects requests that it cannot check completely.
     pub(super) fn record_unchecked(&self, findings: &mut Findings) -> Result<(), Error> {
-        for (rule, most) in &self.unread {
+        for (rule, limit) in &self.unread {
             findings
-                .add(&format!("{rule}_not_read").into(), if most.is_some() { Mode::Enforce } else { Mode::Monitor });
-            if let Some(most) = most {
+                .add(&format!("{rule}_not_read").into(), if limit.is_some() { Mode::Enforce } else { Mode::Monitor });
+            if let Some(limit) = limit {
                 let problem = format!(
-                    "firewall_blocked: Guardrail \"{rule}\" can check at most {most} characters of new text per \
+                    "firewall_blocked: Guardrail \"{rule}\" can check at most {limit} characters of new text per \
                      request, and this request has more. Send the text in smaller parts, or ask an administrator to \
                      raise the limit with `gateway guardrail set {rule} --new-characters N`."
                 );
@@ -190,8 +192,8 @@ impl Verdicts {
 
     /// Returns the matches of external guardrails in a text, regardless of the rules' modes.
     pub(super) fn matches<'a>(&'a self, text: &'a str, scanner: &'a Scanner) -> impl Iterator<Item = RuleMatch> + 'a {
-        let said = self.of_texts.get(text).into_iter().flatten();
-        let found = said.flat_map(|(rule, verdict)| {
+        let verdicts = self.of_texts.get(text).into_iter().flatten();
+        let found = verdicts.flat_map(|(rule, verdict)| {
             let matches = if let Verdict::Found(matches) = verdict { &matches[..] } else { &[] };
             matches.iter().map(|one| RuleMatch { rule: *rule, at: one.range.clone() })
         });

@@ -61,7 +61,7 @@ impl ExternalFilterStream {
     pub fn new(
         inner: Body,
         rules: Arc<ResponseRules>,
-        (counts, late_end): (Arc<ResponseCounts>, DeferredCompletion),
+        (counts, completion): (Arc<ResponseCounts>, DeferredCompletion),
         (wire, is_array): (Wire, bool),
         id: RequestId,
     ) -> Self {
@@ -75,7 +75,7 @@ impl ExternalFilterStream {
             rules,
             counts,
             findings: Findings::default(),
-            late_end,
+            late_end: completion,
             ends,
             wire,
             framing,
@@ -115,8 +115,8 @@ impl ExternalFilterStream {
         let rules = self.rules.clone();
         let texts = texts.into_iter().map(|text| FilterInput::from_text(text)).collect();
         self.asking = Some(Box::pin(async move {
-            let Some(outside) = &rules.outside else { return Ok(Verdicts::default()) };
-            outside.check((&rules.scanner, &rules.modes), true, texts).await
+            let Some(external) = &rules.outside else { return Ok(Verdicts::default()) };
+            external.check((&rules.scanner, &rules.modes), true, texts).await
         }));
     }
 
@@ -139,7 +139,7 @@ impl ExternalFilterStream {
         self.findings.extend(findings);
         if let Some(rule) = blocked {
             let rule = self.rules.scanner.name(rule).clone();
-            self.counts.record_block(&rule, self.rules.outside.as_ref().and_then(|outside| outside.caller.team));
+            self.counts.record_block(&rule, self.rules.outside.as_ref().and_then(|external| external.caller.team));
             return Err(BlockReason { rule });
         }
         let mut replace = TextReplacer { rules: &self.rules, verdicts, changed: &mut changed, blocked: None };
@@ -176,9 +176,9 @@ impl ExternalFilterStream {
     }
 
     /// Ends the stream because a rule blocked it or a guardrail was unavailable. Returns the final events.
-    fn end(&mut self, why: Result<BlockReason, Error>) -> Bytes {
+    fn end(&mut self, cause: Result<BlockReason, Error>) -> Bytes {
         self.inner = None;
-        match why {
+        match cause {
             Ok(blocked) => {
                 tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
                 self.ends.finish_blocked(&blocked, 0).into()
@@ -204,8 +204,8 @@ impl TextVisitor for EventTextCollector<'_> {
 
     fn visit_unreadable(&mut self) {}
 
-    fn visit_chunk(&mut self, lane: TextId, piece: &str) -> Option<String> {
-        self.texts.entry(lane).or_default().push_str(piece);
+    fn visit_chunk(&mut self, lane: TextId, chunk: &str) -> Option<String> {
+        self.texts.entry(lane).or_default().push_str(chunk);
         None
     }
 }
@@ -246,8 +246,8 @@ impl http_body::Body for ExternalFilterStream {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = &mut *self;
         loop {
-            if let Some(asking) = &mut this.asking {
-                let verdicts = ready!(asking.as_mut().poll(cx));
+            if let Some(pending_check) = &mut this.asking {
+                let verdicts = ready!(pending_check.as_mut().poll(cx));
                 this.asking = None;
                 let out = match verdicts.map(|verdicts| this.release(&verdicts)) {
                     Ok(Ok(out)) => out,

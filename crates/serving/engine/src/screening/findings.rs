@@ -18,8 +18,8 @@ impl Findings {
 
     /// Adds the counts in `others`.
     pub fn extend(&mut self, others: Self) {
-        for (of, count) in others.0 {
-            let entry = self.0.entry(of).or_default();
+        for (key, count) in others.0 {
+            let entry = self.0.entry(key).or_default();
             *entry = entry.saturating_add(count);
         }
     }
@@ -27,8 +27,8 @@ impl Findings {
     /// Returns the findings whose rule and mode do not occur in `earlier`.
     #[must_use]
     pub fn without(&self, earlier: &Self) -> Self {
-        let new = self.0.iter().filter(|(of, _)| !earlier.0.contains_key(*of));
-        Self(new.map(|(of, count)| (of.clone(), *count)).collect())
+        let new = self.0.iter().filter(|(key, _)| !earlier.0.contains_key(*key));
+        Self(new.map(|(key, count)| (key.clone(), *count)).collect())
     }
 
     /// Returns whether there are no matches.

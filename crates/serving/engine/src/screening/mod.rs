@@ -103,8 +103,8 @@ impl Firewall {
         self.in_force.read().clone()
     }
 
-    fn replace(&self, in_force: ActiveRules) {
-        *self.in_force.write() = Arc::new(in_force);
+    fn replace(&self, active: ActiveRules) {
+        *self.in_force.write() = Arc::new(active);
     }
 }
 

@@ -71,31 +71,41 @@ impl Firewall {
     /// # Errors
     ///
     /// Returns [`Error::RulesUnavailable`] while this node lacks rules that other nodes have.
-    pub fn screen(&self, whose: RuleSubject<'_>) -> Result<Option<RequestScreen>, Error> {
-        let in_force = self.active_rules();
-        if in_force.is_behind {
+    pub fn screen(&self, subject: RuleSubject<'_>) -> Result<Option<RequestScreen>, Error> {
+        let active = self.active_rules();
+        if active.is_behind {
             return Err(Error::RulesUnavailable);
         }
-        let Some(scanner) = &in_force.scanner else { return Ok(None) };
-        let [request, mut answer] = [Direction::Request, Direction::Answer].map(|way| scanner.modes(whose, way));
-        let is_idle = [&request, &answer].iter().all(|modes| modes.iter().all(|&mode| mode == Mode::Disabled));
+        let Some(scanner) = &active.scanner else { return Ok(None) };
+        let [request, mut response_modes] =
+            [Direction::Request, Direction::Answer].map(|direction| scanner.modes(subject, direction));
+        let is_idle = [&request, &response_modes].iter().all(|modes| modes.iter().all(|&mode| mode == Mode::Disabled));
         if is_idle {
             return Ok(None);
         }
-        let is_of_agent = in_force.document.as_ref().is_some_and(|document| document.rules.is_coding_agent(whose));
-        if is_of_agent {
+        let is_coding_agent = active.document.as_ref().is_some_and(|document| document.rules.is_coding_agent(subject));
+        if is_coding_agent {
             // Values that a model generates for a coding agent end up in files, so they are counted but not redacted.
-            let modes = scanner.rules().zip(answer.iter());
+            let modes = scanner.rules().zip(response_modes.iter());
             let counts = |((.., rule), &mode): ((_, _, &Rule), &Mode)| match mode {
                 Mode::Redact if !rule.finds.can_reject_text() => Mode::Monitor,
                 _ => mode,
             };
-            answer = modes.map(counts).collect();
+            response_modes = modes.map(counts).collect();
         }
-        let in_force = in_force.clone();
+        let active = active.clone();
         let examples = self.examples.clone();
-        let RuleSubject { key, team, .. } = whose;
-        Ok(Some(RequestScreen { in_force, request, answer, key, team, is_of_agent, examples, is_unreadable: false }))
+        let RuleSubject { key, team, .. } = subject;
+        Ok(Some(RequestScreen {
+            in_force: active,
+            request,
+            answer: response_modes,
+            key,
+            team,
+            is_of_agent: is_coding_agent,
+            examples,
+            is_unreadable: false,
+        }))
     }
 }
 
@@ -165,23 +175,23 @@ impl RequestScreen {
         };
         let secret = self.in_force.document.as_ref().map_or([0; 32], |document| document.secret);
         let secret = Sha256::new().chain_update(secret).chain_update(self.team.unwrap_or(self.key)).finalize().into();
-        let mut look = RequestVisitor::new(
+        let mut visitor = RequestVisitor::new(
             scanner,
             &self.request,
             verdicts,
             Placeholders::new(secret).with_coding_agent(self.is_of_agent),
         );
-        look.notes_numbers = self.answer.contains(&Mode::Redact);
-        let mut changed = strings::visit(text, &mut look);
-        if look.may_have_typed && look.acted_on <= REDACTED_MAX && !look.values.is_empty() {
+        visitor.notes_numbers = self.answer.contains(&Mode::Redact);
+        let mut changed = strings::visit(text, &mut visitor);
+        if visitor.may_have_typed && visitor.acted_on <= REDACTED_MAX && !visitor.values.is_empty() {
             // Now that all placeholders are known, a second pass can find any that the client typed literally.
-            let mut again = RequestVisitor::new(scanner, &self.request, verdicts, std::mem::take(&mut look.values));
+            let mut again = RequestVisitor::new(scanner, &self.request, verdicts, std::mem::take(&mut visitor.values));
             again.escapes = true;
             changed = strings::visit(text, &mut again);
-            look = again;
+            visitor = again;
         }
-        let unreadable = look.unreadable + usize::from(self.is_unreadable);
-        let RequestVisitor { values, found, blocked, changed_thoughts, outside, examples, acted_on, .. } = look;
+        let unreadable = visitor.unreadable + usize::from(self.is_unreadable);
+        let RequestVisitor { values, found, blocked, changed_thoughts, outside, examples, acted_on, .. } = visitor;
         for (rule, text) in examples {
             let rule = scanner.name(rule).clone();
             let at_us = base::clock::wall_us();
@@ -193,9 +203,9 @@ impl RequestScreen {
         }
         let rules = self.in_force.document.as_ref().map(|document| &document.rules);
         let enforces = self.request.contains(&Mode::Enforce);
-        let refuses = enforces && rules.is_some_and(|rules| rules.unreadable == Some(UnreadablePolicy::Refuse));
+        let rejects = enforces && rules.is_some_and(|rules| rules.unreadable == Some(UnreadablePolicy::Refuse));
         if unreadable > 0 {
-            let mode = if refuses { Mode::Enforce } else { Mode::Monitor };
+            let mode = if rejects { Mode::Enforce } else { Mode::Monitor };
             (0..unreadable).for_each(|_| findings.add(&UNREADABLE.into(), mode));
         }
         if let Some(rule) = blocked {
@@ -204,7 +214,7 @@ impl RequestScreen {
         if acted_on > REDACTED_MAX {
             return Err(BlockReason { rule: TOO_MANY_MATCHES.into() });
         }
-        if unreadable > 0 && refuses {
+        if unreadable > 0 && rejects {
             return Err(BlockReason { rule: UNREADABLE.into() });
         }
         if changed_thoughts {
@@ -213,8 +223,8 @@ impl RequestScreen {
             let without = dialects::strip_signatures(wire, body).and_then(|body| String::from_utf8(body).ok());
             changed = without.or(changed);
         }
-        let looks = self.answer.iter().any(|&mode| mode != Mode::Disabled);
-        let answer = (looks || !values.is_empty()).then(|| {
+        let checks_response = self.answer.iter().any(|&mode| mode != Mode::Disabled);
+        let response_rules = (checks_response || !values.is_empty()).then(|| {
             let trusted_tools = rules.map(|rules| rules.trusted_tools.clone()).unwrap_or_default();
             ResponseRules {
                 scanner: scanner.clone(),
@@ -225,7 +235,7 @@ impl RequestScreen {
                 outside: None,
             }
         });
-        Ok(ScreeningResult { body: changed, answer })
+        Ok(ScreeningResult { body: changed, answer: response_rules })
     }
 }
 
@@ -317,8 +327,8 @@ impl TextVisitor for RequestVisitor<'_> {
                 Mode::Redact if place.thought == Some(ReasoningStatus::Sealed) => self.changed_thoughts = true,
                 Mode::Redact => {
                     let kind = kinds.iter().find(|(start, _)| *start == at.start).map(|(_, kind)| kind);
-                    let is_outside = self.scanner.is_external(rule);
-                    let name = kind.filter(|_| is_outside).unwrap_or_else(|| self.scanner.name(rule));
+                    let is_external = self.scanner.is_external(rule);
+                    let name = kind.filter(|_| is_external).unwrap_or_else(|| self.scanner.name(rule));
                     let class = self.scanner.class(rule);
                     for at in self.values.split_match(text, at) {
                         edits.push((at.clone(), self.values.redact(name, class, &text[at]).to_owned()));
@@ -368,17 +378,18 @@ pub async fn screen(
     screen: RequestScreen,
     wire: Wire,
     body: &Bytes,
-    outside: impl FnOnce() -> ExternalFilters,
+    external: impl FnOnce() -> ExternalFilters,
     findings: &mut Findings,
 ) -> Result<(Option<String>, Option<Arc<ResponseRules>>), Error> {
     let Some(scanner) = screen.in_force.scanner.clone() else { return Ok((None, None)) };
-    let [of_request, of_answer] = [&screen.request, &screen.answer].map(|modes| has_external_rules(&scanner, modes));
-    let outside = (of_request || of_answer).then(outside);
-    let verdicts = match &outside {
-        Some(outside) if of_request => {
+    let [request_modes, response_modes] =
+        [&screen.request, &screen.answer].map(|modes| has_external_rules(&scanner, modes));
+    let external = (request_modes || response_modes).then(external);
+    let verdicts = match &external {
+        Some(external) if request_modes => {
             let read = |body: &[u8]| std::str::from_utf8(body).map(collect_texts).unwrap_or_default();
             let texts = off_reactor(body, read).await?;
-            outside.check((&scanner, &screen.request), false, texts).await?
+            external.check((&scanner, &screen.request), false, texts).await?
         }
         _ => Verdicts::default(),
     };
@@ -389,7 +400,7 @@ pub async fn screen(
     })
     .await?;
     findings.extend(found);
-    let ScreeningResult { body, answer } = outcome?;
-    let outside = outside.filter(|_| of_answer);
-    Ok((body, answer.map(|answer| Arc::new(ResponseRules { outside, ..answer }))))
+    let ScreeningResult { body, answer: response_rules } = outcome?;
+    let external = external.filter(|_| response_modes);
+    Ok((body, response_rules.map(|response_rules| Arc::new(ResponseRules { outside: external, ..response_rules }))))
 }

@@ -48,9 +48,9 @@ impl ResponseRules {
     }
 
     /// Returns the destination of a response text: a signed reasoning block, a tool or the client.
-    pub(super) fn destination(&self, is_thought: bool, tool: Option<&str>) -> TextDestination {
+    pub(super) fn destination(&self, is_reasoning: bool, tool: Option<&str>) -> TextDestination {
         match tool {
-            _ if is_thought => TextDestination::Sealed,
+            _ if is_reasoning => TextDestination::Sealed,
             Some(tool) => TextDestination::ToTool { is_trusted: self.is_of_agent || self.trusted_tools.contains(tool) },
             None => TextDestination::ToClient,
         }
@@ -64,7 +64,7 @@ impl ResponseRules {
     ///
     /// # Errors
     ///
-    /// Returns [`ScreeningError::BlockReason`] with the rule's name if a rule blocks the response.
+    /// Returns [`ScreeningError::Blocked`] with the rule's name if a rule blocks the response.
     pub fn screen<'a>(
         &'a self,
         body: &'a str,
@@ -72,7 +72,7 @@ impl ResponseRules {
     ) -> BoxFuture<'a, Result<Option<String>, ScreeningError>> {
         Box::pin(async move {
             let verdicts = match &self.outside {
-                Some(outside) => outside.check((&self.scanner, &self.modes), true, collect_texts(body)).await?,
+                Some(external) => external.check((&self.scanner, &self.modes), true, collect_texts(body)).await?,
                 None => Verdicts::default(),
             };
             Ok(self.screen_with_verdicts(body, &verdicts, findings)?)
@@ -86,9 +86,9 @@ impl ResponseRules {
         verdicts: &Verdicts,
         findings: &mut Findings,
     ) -> Result<Option<String>, BlockReason> {
-        let mut look = ResponseVisitor { rules: self, verdicts, findings, blocked: None };
-        let changed = strings::visit(body, &mut look);
-        match look.blocked {
+        let mut visitor = ResponseVisitor { rules: self, verdicts, findings, blocked: None };
+        let changed = strings::visit(body, &mut visitor);
+        match visitor.blocked {
             Some(rule) => Err(BlockReason { rule: self.scanner.name(rule).clone() }),
             None => Ok(changed),
         }
@@ -147,8 +147,8 @@ impl From<Error> for ScreeningError {
 }
 
 impl From<ScreeningError> for Error {
-    fn from(why: ScreeningError) -> Self {
-        match why {
+    fn from(cause: ScreeningError) -> Self {
+        match cause {
             ScreeningError::Blocked(blocked) => blocked.into(),
             ScreeningError::Unknown(error) => error,
         }
@@ -182,8 +182,8 @@ impl TextVisitor for ResponseVisitor<'_> {
                 .for_each(|found| rules.record_match(found.rule, findings));
             return (screened != text).then(|| screened.into_owned());
         }
-        let goes = rules.destination(place.thought.is_some(), place.tool.as_deref());
-        let mut answer = ResponseFilter::new(rules.scanner.clone(), rules.modes.clone(), goes);
+        let destination = rules.destination(place.thought.is_some(), place.tool.as_deref());
+        let mut filter = ResponseFilter::new(rules.scanner.clone(), rules.modes.clone(), destination);
         let mut out = String::new();
         let mut is_changed = screened != text;
         let mut write = |step: FilterEvent<'_>| match step {
@@ -195,8 +195,8 @@ impl TextVisitor for ResponseVisitor<'_> {
             FilterEvent::Found(rule) => rules.record_match(rule, findings),
             FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
-        answer.push(&rules.values, &screened, &place.member, &mut write);
-        answer.finish(&rules.values, &place.member, &mut write);
+        filter.push(&rules.values, &screened, &place.member, &mut write);
+        filter.finish(&rules.values, &place.member, &mut write);
         is_changed.then_some(out)
     }
 

@@ -78,8 +78,8 @@ impl StreamScreener {
     ///
     /// # Errors
     ///
-    /// Returns an error that names the rule that blocks the stream. [`StreamScreener::finish_blocked`] then returns the final
-    /// events.
+    /// Returns an error that names the rule that blocks the stream. [`StreamScreener::finish_blocked`] then returns the
+    /// final events.
     pub fn screen_events(&mut self, events: Bytes) -> Result<Bytes, BlockReason> {
         let Ok(text) = std::str::from_utf8(&events) else { return Ok(events) };
         let mut out = String::with_capacity(text.len() + 64);
@@ -206,7 +206,7 @@ impl StreamScreener {
         }
         let found = stream::find_chunks(self.wire, event);
         // Some servers send an empty chunk for one text along with each chunk of another. That must not end any text.
-        let says = !found.tools.is_empty() || found.pieces.iter().any(|(at, _)| at.len() > 2);
+        let has_content = !found.tools.is_empty() || found.pieces.iter().any(|(at, _)| at.len() > 2);
         for (choice, part, name) in found.tools {
             self.tools.insert((choice, part), name);
         }
@@ -214,7 +214,7 @@ impl StreamScreener {
             self.begun = stream::initial_response(self.wire, event);
         }
         let lanes: Vec<TextId> = found.pieces.iter().map(|(_, lane)| *lane).collect();
-        if says || found.ends != EndedTexts::Others {
+        if has_content || found.ends != EndedTexts::Others {
             self.flush_texts(&lanes, found.ends, added)?;
         }
         self.has_pieces |= !lanes.is_empty();
@@ -223,55 +223,55 @@ impl StreamScreener {
         let mut repeated = Findings::default();
         let is_repeated = self.wire == Wire::Responses && self.has_pieces && lanes.is_empty();
         let findings = if is_repeated { &mut repeated } else { &mut self.findings };
-        let mut look = EventVisitor {
+        let mut visitor = EventVisitor {
             whole: ResponseVisitor { rules: &rules, verdicts: &none, findings, blocked: None },
             lanes: &mut self.lanes,
             tools: &self.tools,
             ends: found.ends,
             event,
         };
-        let mut changed = strings::visit_event(event, &found.pieces, &mut look);
-        let blocked = look.whole.blocked;
+        let mut changed = strings::visit_event(event, &found.pieces, &mut visitor);
+        let blocked = visitor.whole.blocked;
         if let Some(rule) = blocked {
             return Err(BlockReason { rule: rules.scanner.name(rule).clone() });
         }
         if changed.is_some() && rules.can_modify_or_block() {
             changed = changed.map(|event| stream::strip_logprobs(self.wire, &event).unwrap_or(event));
         }
-        let said = changed.as_deref().unwrap_or(event);
+        let forwarded = changed.as_deref().unwrap_or(event);
         if self.added > 0
-            && let Some((at, number)) = stream::sequence_number(self.wire, said)
+            && let Some((at, number)) = stream::sequence_number(self.wire, forwarded)
         {
             let number = (number + self.added).to_string();
-            changed = Some([&said[..at.start], &number, &said[at.end..]].concat());
+            changed = Some([&forwarded[..at.start], &number, &forwarded[at.end..]].concat());
         }
-        if let Some((block, begins)) = found.block {
-            self.open = begins.then_some(block);
+        if let Some((block, is_start)) = found.block {
+            self.open = is_start.then_some(block);
         }
         self.last.clear();
         self.last.push_str(changed.as_deref().unwrap_or(event));
         Ok(changed)
     }
 
-    /// Flushes the texts that will receive no more chunks, except the lanes in `but`, which the current event
+    /// Flushes the texts that will receive no more chunks, except the lanes in `except`, which the current event
     /// continues.
-    fn flush_texts(&mut self, but: &[TextId], ends: EndedTexts, added: &mut Vec<String>) -> Result<(), BlockReason> {
+    fn flush_texts(&mut self, except: &[TextId], ends: EndedTexts, added: &mut Vec<String>) -> Result<(), BlockReason> {
         let is_over = |lane: &TextId| {
-            !but.contains(lane)
+            !except.contains(lane)
                 && match ends {
                     EndedTexts::All => true,
                     EndedTexts::Choice(choice) => lane.choice == choice,
-                    EndedTexts::Others => but.iter().any(|other| other.choice == lane.choice),
+                    EndedTexts::Others => except.iter().any(|other| other.choice == lane.choice),
                 }
         };
         let over: Vec<TextId> = self.lanes.keys().copied().filter(is_over).collect();
         for lane in over {
             let Some(mut open) = self.lanes.remove(&lane) else { continue };
             let none = Verdicts::default();
-            let mut look =
+            let mut visitor =
                 ResponseVisitor { rules: &self.rules, verdicts: &none, findings: &mut self.findings, blocked: None };
-            let rest = open.text.feed(None, &mut look);
-            if let Some(rule) = look.blocked {
+            let rest = open.text.feed(None, &mut visitor);
+            if let Some(rule) = visitor.blocked {
                 return Err(BlockReason { rule: self.rules.scanner.name(rule).clone() });
             }
             if rest.is_empty() {
@@ -297,9 +297,9 @@ impl StreamScreener {
 }
 
 impl Text {
-    /// Processes the next chunk, or the end of the text if `piece` is `None`. Returns the text to forward.
-    fn feed(&mut self, piece: Option<&str>, look: &mut ResponseVisitor<'_>) -> String {
-        let ResponseVisitor { rules, findings, blocked, .. } = look;
+    /// Processes the next chunk, or the end of the text if `chunk` is `None`. Returns the text to forward.
+    fn feed(&mut self, chunk: Option<&str>, visitor: &mut ResponseVisitor<'_>) -> String {
+        let ResponseVisitor { rules, findings, blocked, .. } = visitor;
         let mut out = String::new();
         let mut write = |step: FilterEvent<'_>| match step {
             // Nothing counts after a match that blocks the stream.
@@ -307,10 +307,10 @@ impl Text {
             FilterEvent::Found(rule) => rules.record_match(rule, findings),
             FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
-        match (self, piece) {
-            (Self::Plain(text), Some(piece)) => text.push(&rules.values, piece, "", &mut write),
+        match (self, chunk) {
+            (Self::Plain(text), Some(chunk)) => text.push(&rules.values, chunk, "", &mut write),
             (Self::Plain(text), None) => text.finish(&rules.values, "", &mut write),
-            (Self::Json(text), Some(piece)) => text.push(&rules.values, piece, &mut write),
+            (Self::Json(text), Some(chunk)) => text.push(&rules.values, chunk, &mut write),
             (Self::Json(text), None) => text.finish(&rules.values, &mut write),
         }
         out
@@ -332,7 +332,7 @@ impl TextVisitor for EventVisitor<'_> {
 
     fn visit_unreadable(&mut self) {}
 
-    fn visit_chunk(&mut self, lane: TextId, piece: &str) -> Option<String> {
+    fn visit_chunk(&mut self, lane: TextId, chunk: &str) -> Option<String> {
         let rules = self.whole.rules;
         let open = self.lanes.entry(lane).or_insert_with(|| {
             let tool = match lane.what {
@@ -341,24 +341,24 @@ impl TextVisitor for EventVisitor<'_> {
                 }
                 _ => None,
             };
-            let goes = rules.destination(lane.what == TextKind::Thought, tool);
+            let destination = rules.destination(lane.what == TextKind::Thought, tool);
             let scanner = rules.scanner.clone();
             let modes = rules.modes.clone();
             let text = match lane.what {
-                TextKind::Arguments => Text::Json(JsonFilter::new(scanner, modes, goes)),
-                _ => Text::Plain(ResponseFilter::new(scanner, modes, goes)),
+                TextKind::Arguments => Text::Json(JsonFilter::new(scanner, modes, destination)),
+                _ => Text::Plain(ResponseFilter::new(scanner, modes, destination)),
             };
             OpenText { text, event: String::new() }
         });
-        let mut said = open.text.feed(Some(piece), &mut self.whole);
+        let mut output = open.text.feed(Some(chunk), &mut self.whole);
         if self.ends == EndedTexts::Choice(lane.choice) {
-            said.push_str(&open.text.feed(None, &mut self.whole));
+            output.push_str(&open.text.feed(None, &mut self.whole));
             self.lanes.remove(&lane);
         } else {
             open.event.clear();
             open.event.push_str(self.event);
         }
-        (said != piece).then_some(said)
+        (output != chunk).then_some(output)
     }
 }
 

@@ -35,12 +35,14 @@ impl Content {
     /// Converts the content to span attributes.
     pub(super) fn attributes(&self) -> Vec<(&'static str, String)> {
         if self.is_answer {
-            let answer = otel_messages::from_response(self.wire, &self.text);
-            return answer.map(|text| ("gen_ai.output.messages", text)).into_iter().collect();
+            let response = otel_messages::from_response(self.wire, &self.text);
+            return response.map(|text| ("gen_ai.output.messages", text)).into_iter().collect();
         }
-        let Some((instructions, asked)) = otel_messages::from_request(self.wire, &self.text) else { return Vec::new() };
+        let Some((instructions, messages)) = otel_messages::from_request(self.wire, &self.text) else {
+            return Vec::new();
+        };
         let instructions = instructions.map(|text| ("gen_ai.system_instructions", text));
-        instructions.into_iter().chain([("gen_ai.input.messages", asked)]).collect()
+        instructions.into_iter().chain([("gen_ai.input.messages", messages)]).collect()
     }
 }
 
@@ -53,10 +55,10 @@ impl ContentBudget {
         Self(Arc::new(Semaphore::new(QUEUED_BYTES_MAX)))
     }
 
-    pub(super) fn reserve(&self, wire: Wire, text: Bytes, is_answer: bool) -> Option<Content> {
+    pub(super) fn reserve(&self, wire: Wire, text: Bytes, is_response: bool) -> Option<Content> {
         let bytes = u32::try_from(text.len()).ok().filter(|_| text.len() <= TEXT_MAX)?;
-        let room = self.0.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Content { wire, text, is_answer, _room: room })
+        let permit = self.0.clone().try_acquire_many_owned(bytes).ok()?;
+        Some(Content { wire, text, is_answer: is_response, _room: permit })
     }
 }
 

@@ -61,8 +61,8 @@ impl Collector {
                     Message::Flush(done) => flushed.push(done),
                 }
             }
-            for portion in split_batches(&spans) {
-                reporter.report(&self.send(portion).await);
+            for batch in split_batches(&spans) {
+                reporter.report(&self.send(batch).await);
             }
             spans.clear();
             if flushed.is_empty() && count < BATCH_SPANS_MAX {
@@ -74,11 +74,11 @@ impl Collector {
     }
 
     async fn send(&self, spans: &[Span]) -> Result<(), String> {
-        let portion = Bytes::from(encode_batch(spans));
+        let batch = Bytes::from(encode_batch(spans));
         let mut tries = 1;
         let mut waited = Duration::ZERO;
         let failed = loop {
-            let (problem, wait) = match self.send_once(portion.clone()).await {
+            let (problem, wait) = match self.send_once(batch.clone()).await {
                 Ok(()) => break None,
                 Err(problem) => problem,
             };
@@ -97,18 +97,18 @@ impl Collector {
     /// Sends a batch once. Only the statuses that OTLP lists as retryable are retried.
     ///
     /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>.
-    async fn send_once(&self, portion: Bytes) -> Result<(), ExportError> {
+    async fn send_once(&self, batch: Bytes) -> Result<(), ExportError> {
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
         if !self.authorization.is_empty() {
             request = request.header("authorization", &self.authorization);
         }
-        let answer =
-            request.body(portion).send().await.map_err(|error| (error.without_url().to_string(), Some(None)))?;
-        let status = answer.status().as_u16();
-        if answer.status().is_success() {
+        let response =
+            request.body(batch).send().await.map_err(|error| (error.without_url().to_string(), Some(None)))?;
+        let status = response.status().as_u16();
+        if response.status().is_success() {
             return Ok(());
         }
-        let wait = matches!(status, 429 | 502..=504).then(|| retry_after(answer.headers(), wall_us()));
+        let wait = matches!(status, 429 | 502..=504).then(|| retry_after(response.headers(), wall_us()));
         Err((format!("the collector returned HTTP status {status}"), wait))
     }
 }
@@ -190,12 +190,12 @@ fn put_span(text: &mut Vec<u8>, span: &Span, epoch_us: u64) {
 
 fn put_attributes(text: &mut Vec<u8>, attributes: &[Attribute]) {
     text.push(b'[');
-    for (name, said) in attributes {
-        match said {
+    for (name, value) in attributes {
+        match value {
             AttributeValue::Text(word) => put_string_attribute(text, name, word),
             AttributeValue::Word(word) => put_string_attribute(text, name, word),
             AttributeValue::Content(content) => {
-                content.attributes().iter().for_each(|(name, said)| put_string_attribute(text, name, said))
+                content.attributes().iter().for_each(|(name, value)| put_string_attribute(text, name, value))
             }
             AttributeValue::Request(id) => {
                 put_name(text, name);

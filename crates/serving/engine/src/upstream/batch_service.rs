@@ -49,8 +49,8 @@ impl Client {
         add_required_headers(target.dialect, &mut headers);
         let mut request = reqwest::Request::new(method, join_url(base, path));
         (*request.headers_mut(), *request.body_mut()) = (headers, body.map(Into::into));
-        let answer =
+        let response =
             self.send_side_request(request).await.map_err(|cause| BatchServiceError::Request(cause.to_string()))?;
-        Ok(secret_masking::mask_credential(answer, credential.as_ref(), base))
+        Ok(secret_masking::mask_credential(response, credential.as_ref(), base))
     }
 }

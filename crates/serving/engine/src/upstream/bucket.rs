@@ -62,26 +62,26 @@ impl Bucket {
     ///
     /// Returns an error if the URL is invalid or an access key cannot be read.
     pub fn from_config(config: &Config, client: &Client) -> Result<Option<Self>, BucketConfigError> {
-        let own = &config.batches;
-        if own.s3_url.is_empty() {
+        let batches = &config.batches;
+        if batches.s3_url.is_empty() {
             return Ok(None);
         }
-        let url =
-            Url::parse(&own.s3_url).map_err(|cause| BucketConfigError { key: "s3_url", cause: cause.to_string() })?;
-        let keys = if own.s3_access_key_id.is_empty() {
-            Keys::OfMachine(client.identity_for_s3(&own.s3_region, &config.cloud_variables))
+        let url = Url::parse(&batches.s3_url)
+            .map_err(|cause| BucketConfigError { key: "s3_url", cause: cause.to_string() })?;
+        let keys = if batches.s3_access_key_id.is_empty() {
+            Keys::OfMachine(client.identity_for_s3(&batches.s3_region, &config.cloud_variables))
         } else {
-            let id = own
+            let id = batches
                 .s3_access_key_id
                 .reveal()
                 .map_err(|cause| BucketConfigError { key: "s3_access_key_id", cause: cause.to_string() })?;
-            let secret = own.s3_secret_access_key.reveal();
+            let secret = batches.s3_secret_access_key.reveal();
             Keys::Configured(AuthSecret::from_aws_keys(
                 id,
                 secret.map_err(|cause| BucketConfigError { key: "s3_secret_access_key", cause: cause.to_string() })?,
             ))
         };
-        Ok(Some(Self { client: client.clone(), url, region: own.s3_region.clone(), keys }))
+        Ok(Some(Self { client: client.clone(), url, region: batches.s3_region.clone(), keys }))
     }
 
     /// Writes an object. `name` must contain only letters, digits and `/`.
@@ -112,26 +112,26 @@ impl Bucket {
     }
 
     async fn send(&self, method: Method, name: &str, body: Bytes) -> Result<Option<Bytes>, BucketError> {
-        let mut why = String::new();
+        let mut failure = String::new();
         for tried in 0..ATTEMPTS_MAX {
             tokio::time::sleep(Duration::from_millis(200) * tried).await;
-            why = match tokio::time::timeout(ATTEMPT_TIMEOUT, self.send_once(method.clone(), name, body.clone())).await
-            {
-                Ok(Ok((status, body))) if status.is_success() => return Ok(Some(body)),
-                Ok(Ok((StatusCode::NOT_FOUND, _))) => return Ok(None),
-                Ok(Ok((status, body))) => {
-                    let text = String::from_utf8_lossy(&body);
-                    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
-                    format!(
-                        "the bucket returned HTTP status {status} {}",
-                        crate::error::truncate_input(code.unwrap_or_default().0)
-                    )
-                }
-                Ok(Err(why)) => why,
-                Err(_) => "the request to the bucket timed out".to_owned(),
-            };
+            failure =
+                match tokio::time::timeout(ATTEMPT_TIMEOUT, self.send_once(method.clone(), name, body.clone())).await {
+                    Ok(Ok((status, body))) if status.is_success() => return Ok(Some(body)),
+                    Ok(Ok((StatusCode::NOT_FOUND, _))) => return Ok(None),
+                    Ok(Ok((status, body))) => {
+                        let text = String::from_utf8_lossy(&body);
+                        let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
+                        format!(
+                            "the bucket returned HTTP status {status} {}",
+                            crate::error::truncate_input(code.unwrap_or_default().0)
+                        )
+                    }
+                    Ok(Err(failure)) => failure,
+                    Err(_) => "the request to the bucket timed out".to_owned(),
+                };
         }
-        Err(BucketError::Request(why))
+        Err(BucketError::Request(failure))
     }
 
     async fn send_once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
@@ -153,8 +153,8 @@ impl Bucket {
             headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
             *request.body_mut() = Some(body.into());
         }
-        let answer = self.client.send_side_request(request).await.map_err(|cause| cause.to_string())?;
-        let (head, body) = answer.into_parts();
+        let response = self.client.send_side_request(request).await.map_err(|cause| cause.to_string())?;
+        let (head, body) = response.into_parts();
         let body = Limited::new(body, BYTES_MAX).collect().await.map_err(|cause| cause.to_string())?;
         Ok((head.status, body.to_bytes()))
     }

@@ -28,8 +28,8 @@ const CREDENTIAL_ERROR_PREFIXES: [&str; 5] =
 
 /// The maximum size of Bedrock's response to an unknown path. No model response is this short.
 const SHORT_BODY_BYTES_MAX: usize = 128;
-/// The timeout for reading such a short body. It starts at the response head, which the body arrives with, so distance
-/// cannot affect it.
+/// The timeout for reading such a short body. It starts at the response head, which the body arrives with, so network
+/// latency cannot affect it.
 const SHORT_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A response extension that marks a response from a cloud provider, whose errors can use the cloud's own envelope.
@@ -126,22 +126,22 @@ impl Client {
     ) -> Result<UpstreamResponse, Error> {
         let target = request.target;
         let keys = if let TargetLocation::Http { credentials, .. } = &target.place { Some(credentials) } else { None };
-        let (shown, second) = match keys.map(|keys| keys.primary_and_fallback()) {
+        let (credential, second) = match keys.map(|keys| keys.primary_and_fallback()) {
             Some((Some(first), second)) => (CloudCredential::Key(first), second),
             _ => (self.cloud_credential(target).await?, None),
         };
-        let answer = self.send_once(&request, &shown, checkout, gate.clone(), deadline).await?;
-        if answer.status() != StatusCode::UNAUTHORIZED {
-            return Ok(answer);
+        let response = self.send_once(&request, &credential, checkout, gate.clone(), deadline).await?;
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response);
         }
-        let other = match (&shown, target.identity()) {
-            (CloudCredential::Token(refused), Some(identity)) => {
-                identity.replace_rejected(refused).await.map(CloudCredential::Token)
+        let other = match (&credential, target.identity()) {
+            (CloudCredential::Token(rejected), Some(identity)) => {
+                identity.replace_rejected(rejected).await.map(CloudCredential::Token)
             }
             _ => second.map(CloudCredential::Key),
         };
-        let Some(other) = other else { return Ok(answer) };
-        drop(answer);
+        let Some(other) = other else { return Ok(response) };
+        drop(response);
         let again = self.send_once(&request, &other, None, gate.clone(), deadline).await;
         if let (CloudCredential::Key(second), Some(keys)) = (&other, keys) {
             keys.record_fallback(&target.name, second, gate.lock().passed == GateStatus::TooLate);
@@ -152,28 +152,28 @@ impl Client {
     async fn send_once(
         &self,
         request: &CloudRequest<'_>,
-        shown: &CloudCredential,
+        credential: &CloudCredential,
         checkout: Option<Checkout>,
         gate: SendGate,
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
-        let (base, path, headers) = request.head(shown).await?;
+        let (base, path, headers) = request.head(credential).await?;
         let body = request.body.clone();
         let exchange = Exchange { target: request.target, base, path: &path, headers, body, checkout };
-        let answer = self.execute(exchange, gate, deadline).await?;
-        Ok(secret_masking::mask_key(answer, shown.secret(), request.base))
+        let response = self.execute(exchange, gate, deadline).await?;
+        Ok(secret_masking::mask_key(response, credential.secret(), request.base))
     }
 }
 
 impl CloudRequest<'_> {
     /// Returns the request's base URL, full path and authenticated headers. A signature is valid for only minutes, so
     /// each attempt is signed separately.
-    pub(super) async fn head(&self, shown: &CloudCredential) -> Result<(&Url, String, HeaderMap), Error> {
-        let token = if let CloudCredential::Token(token) = shown { Some(token) } else { None };
+    pub(super) async fn head(&self, credential: &CloudCredential) -> Result<(&Url, String, HeaderMap), Error> {
+        let token = if let CloudCredential::Token(token) = credential { Some(token) } else { None };
         let project = token.and_then(|token| token.project.as_deref());
         let (base, path) = self.cloud.address(self.base, self.path, project).ok_or(Error::UpstreamProject)?;
         let mut headers = self.dialect_headers();
-        let token = match shown {
+        let token = match credential {
             CloudCredential::Token(token) => token,
             CloudCredential::Key(key) => {
                 key.add_header(&mut headers);
@@ -200,7 +200,7 @@ impl CloudRequest<'_> {
         let mut headers = self.headers.clone();
         let is_invoked = self.path.starts_with(INVOKE_PATH);
         add_required_headers(self.target.dialect, &mut headers);
-        let is_form = headers.get(CONTENT_TYPE).is_some_and(|said| said.as_bytes().starts_with(b"multipart/"));
+        let is_form = headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"multipart/"));
         if !is_form {
             headers.insert(CONTENT_TYPE, JSON);
         }
@@ -221,33 +221,34 @@ impl CloudRequest<'_> {
 
 /// Marks a response as coming from a cloud provider. Also converts a Bedrock response to the status and format that the
 /// model vendor would use.
-pub(super) async fn normalize_response(cloud: &CloudSettings, mut answer: UpstreamResponse) -> UpstreamResponse {
-    answer.extensions_mut().insert(CloudResponseMarker);
+pub(super) async fn normalize_response(cloud: &CloudSettings, mut response: UpstreamResponse) -> UpstreamResponse {
+    response.extensions_mut().insert(CloudResponseMarker);
     if !matches!(cloud.api, Cloud::Bedrock | Cloud::BedrockMantle) {
-        return answer;
+        return response;
     }
-    let header = |name: &str| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_of_credentials = CREDENTIAL_ERROR_PREFIXES.iter().any(|start| header("x-amzn-errortype").starts_with(start));
+    let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let is_credential_error =
+        CREDENTIAL_ERROR_PREFIXES.iter().any(|start| header("x-amzn-errortype").starts_with(start));
     let is_short = header(CONTENT_LENGTH.as_str()).parse().is_ok_and(|bytes: usize| bytes <= SHORT_BODY_BYTES_MAX);
-    let means = match answer.status() {
+    let means = match response.status() {
         StatusCode::OK if header(CONTENT_TYPE.as_str()) == event_stream::CONTENT_TYPE => {
-            return event_stream::as_sse(answer);
+            return event_stream::as_sse(response);
         }
         StatusCode::OK if is_short => {
-            let body = tokio::time::timeout(SHORT_BODY_TIMEOUT, std::mem::take(answer.body_mut()).collect()).await;
+            let body = tokio::time::timeout(SHORT_BODY_TIMEOUT, std::mem::take(response.body_mut()).collect()).await;
             let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
             let body = body.filter(|body| memchr::memmem::find(body, b"UnknownOperationException").is_none());
             let unknown = r#"{"message":"Bedrock does not recognize this path (UnknownOperationException). Check `base_url` and `api`."}"#;
             let means = if body.is_some() { StatusCode::OK } else { StatusCode::BAD_GATEWAY };
-            answer.headers_mut().remove(CONTENT_LENGTH);
-            *answer.body_mut() = body.unwrap_or(unknown.into()).into();
+            response.headers_mut().remove(CONTENT_LENGTH);
+            *response.body_mut() = body.unwrap_or(unknown.into()).into();
             means
         }
-        StatusCode::FORBIDDEN if is_of_credentials => StatusCode::UNAUTHORIZED,
+        StatusCode::FORBIDDEN if is_credential_error => StatusCode::UNAUTHORIZED,
         // This is a `ModelErrorException`, which a retry may resolve.
         StatusCode::FAILED_DEPENDENCY => StatusCode::BAD_GATEWAY,
         status => status,
     };
-    *answer.status_mut() = means;
-    answer
+    *response.status_mut() = means;
+    response
 }

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 /// The maximum number of bytes read from an error body. Errors that contain retry information are never longer.
 const BYTES_MAX: usize = 64 << 10;
-/// The timeout for reading an error body. It starts at the response head, which the body arrives with, so distance
-/// cannot affect it. A later body is still relayed.
+/// The timeout for reading an error body. It starts at the response head, which the body arrives with, so network
+/// latency cannot affect it. A later body is still relayed.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
@@ -31,32 +31,32 @@ fn may_have_retry_info(status: u16) -> bool {
 }
 
 /// Copies retry information from an error body into the headers. Other responses are returned unchanged.
-pub(super) async fn normalize(mut answer: UpstreamResponse, family: Family) -> UpstreamResponse {
-    let status = answer.status().as_u16();
+pub(super) async fn normalize(mut response: UpstreamResponse, family: Family) -> UpstreamResponse {
+    let status = response.status().as_u16();
     if !may_have_retry_info(status) {
-        return answer;
+        return response;
     }
-    let mut said = BytesMut::new();
+    let mut peeked = BytesMut::new();
     let reading = async {
-        while said.len() < BYTES_MAX {
-            let Some(Ok(frame)) = answer.body_mut().frame().await else { break };
+        while peeked.len() < BYTES_MAX {
+            let Some(Ok(frame)) = response.body_mut().frame().await else { break };
             if let Ok(data) = frame.into_data() {
-                said.extend_from_slice(&data);
+                peeked.extend_from_slice(&data);
             }
         }
     };
     // Data that arrives after the timeout stays in the body for later readers.
     let _ = tokio::time::timeout(READ_TIMEOUT, reading).await;
-    let said = said.freeze();
-    let failure = dialects::parse_error(family, status, &said);
+    let peeked = peeked.freeze();
+    let failure = dialects::parse_error(family, status, &peeked);
     if let Some(seconds) = failure.retry_after_s {
-        answer.headers_mut().entry(RETRY_AFTER).or_insert_with(|| HeaderValue::from(seconds));
+        response.headers_mut().entry(RETRY_AFTER).or_insert_with(|| HeaderValue::from(seconds));
     }
     if failure.is_out_of_credit() {
-        answer.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
-        answer.extensions_mut().insert(OutOfCreditMarker);
+        response.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
+        response.extensions_mut().insert(OutOfCreditMarker);
     }
-    answer.map(|rest| reqwest::Body::wrap(PeekedBody { said: Some(said), rest }))
+    response.map(|rest| reqwest::Body::wrap(PeekedBody { said: Some(peeked), rest }))
 }
 
 /// A body whose beginning has already been read into a buffer.
@@ -73,8 +73,8 @@ impl Body for PeekedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, reqwest::Error>>> {
-        match self.said.take().filter(|said| !said.is_empty()) {
-            Some(said) => Poll::Ready(Some(Ok(Frame::data(said)))),
+        match self.said.take().filter(|peeked| !peeked.is_empty()) {
+            Some(peeked) => Poll::Ready(Some(Ok(Frame::data(peeked)))),
             None => Pin::new(&mut self.rest).poll_frame(context),
         }
     }

@@ -36,22 +36,22 @@ struct Message {
 }
 
 /// Converts a response to server-sent events. The body fails at the first corrupt or truncated message.
-pub(super) fn as_sse(mut answer: UpstreamResponse) -> UpstreamResponse {
-    answer.headers_mut().remove(http::header::CONTENT_LENGTH);
-    answer.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    answer.map(|body| {
+pub(super) fn as_sse(mut response: UpstreamResponse) -> UpstreamResponse {
+    response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    response.map(|body| {
         let events =
-            stream::try_unfold((body.into_data_stream(), BytesMut::new()), |(mut body, mut held)| async move {
+            stream::try_unfold((body.into_data_stream(), BytesMut::new()), |(mut body, mut buffer)| async move {
                 loop {
-                    if let Some(message) = take_message(&mut held).map_err(io::Error::other)? {
+                    if let Some(message) = take_message(&mut buffer).map_err(io::Error::other)? {
                         return Ok(Some((
                             event(&message).ok_or_else(|| io::Error::other(MalformedStream))?,
-                            (body, held),
+                            (body, buffer),
                         )));
                     }
                     match body.next().await {
-                        Some(piece) => held.extend_from_slice(&piece.map_err(io::Error::other)?),
-                        None if held.is_empty() => return Ok(None),
+                        Some(chunk) => buffer.extend_from_slice(&chunk.map_err(io::Error::other)?),
+                        None if buffer.is_empty() => return Ok(None),
                         None => return Err(io::Error::other(MalformedStream)),
                     }
                 }
@@ -61,30 +61,30 @@ pub(super) fn as_sse(mut answer: UpstreamResponse) -> UpstreamResponse {
 }
 
 /// Removes and returns the first message in the buffer, or `None` if it is incomplete.
-fn take_message(held: &mut BytesMut) -> Result<Option<Message>, MalformedStream> {
-    let Some(mut prelude) = held.get(..PRELUDE_BYTES) else { return Ok(None) };
+fn take_message(buffer: &mut BytesMut) -> Result<Option<Message>, MalformedStream> {
+    let Some(mut prelude) = buffer.get(..PRELUDE_BYTES) else { return Ok(None) };
     let length = prelude.get_u32() as usize;
-    let of_headers = prelude.get_u32() as usize;
+    let headers_length = prelude.get_u32() as usize;
     let fits = length <= BYTES_MAX
-        && length.checked_sub(PRELUDE_BYTES + CHECKSUM_BYTES).is_some_and(|room| of_headers <= room);
-    if prelude.get_u32() != crc32fast::hash(&held[..8]) || !fits {
+        && length.checked_sub(PRELUDE_BYTES + CHECKSUM_BYTES).is_some_and(|available| headers_length <= available);
+    if prelude.get_u32() != crc32fast::hash(&buffer[..8]) || !fits {
         return Err(MalformedStream);
     }
-    if held.len() < length {
+    if buffer.len() < length {
         return Ok(None);
     }
-    let mut message = held.split_to(length).freeze();
+    let mut message = buffer.split_to(length).freeze();
     if message.split_off(length - CHECKSUM_BYTES).get_u32() != crc32fast::hash(&message) {
         return Err(MalformedStream);
     }
-    let payload = message.split_off(PRELUDE_BYTES + of_headers);
+    let payload = message.split_off(PRELUDE_BYTES + headers_length);
     Ok(Some(Message { texts: parse_string_headers(&message[PRELUDE_BYTES..]).ok_or(MalformedStream)?, payload }))
 }
 
 fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
     let mut found = Vec::new();
-    while let Ok(of_name) = headers.try_get_u8() {
-        let name = headers.split_off(..usize::from(of_name))?;
+    while let Ok(name_length) = headers.try_get_u8() {
+        let name = headers.split_off(..usize::from(name_length))?;
         let kind = headers.try_get_u8().ok()?;
         let length = match kind {
             6 | 7 => usize::from(headers.try_get_u16().ok()?),
@@ -113,8 +113,8 @@ fn event(message: &Message) -> Option<Bytes> {
                 "validationException" => "invalid_request_error",
                 _ => "api_error",
             };
-            let said = payload["message"].as_str().or(header(":error-message")).unwrap_or(name);
-            json!({ "type": "error", "error": { "type": kind, "message": said } })
+            let error_message = payload["message"].as_str().or(header(":error-message")).unwrap_or(name);
+            json!({ "type": "error", "error": { "type": kind, "message": error_message } })
         }
     };
     let data: Value = data;

@@ -123,7 +123,7 @@ impl Client {
             return Err(Error::UpstreamUnreachable);
         }
         match tokio::time::timeout_at(until, connection.send(request, Some(gate.clone()))).await {
-            Ok(Ok(answer)) => Ok(record_response(target, answer, started).await),
+            Ok(Ok(response)) => Ok(record_response(target, response, started).await),
             Ok(Err(failure)) => Err(record_failure(target, &gate, &failure)),
             Err(_) => {
                 target.supplier.iter().for_each(|supplier| supplier.record_call(None));
@@ -138,24 +138,24 @@ impl Client {
 }
 
 /// Records a response in the target's health and rate limit state, and normalizes its status.
-async fn record_response(target: &Target, mut answer: UpstreamResponse, started: Instant) -> UpstreamResponse {
+async fn record_response(target: &Target, mut response: UpstreamResponse, started: Instant) -> UpstreamResponse {
     if let Some(supplier) = &target.supplier {
-        supplier.record_call(answer.status().is_success().then(|| started.elapsed()));
+        supplier.record_call(response.status().is_success().then(|| started.elapsed()));
     }
     if let Some(cloud) = &target.cloud {
-        answer = Box::pin(cloud_request::normalize_response(cloud, answer)).await;
+        response = Box::pin(cloud_request::normalize_response(cloud, response)).await;
     }
-    let status = answer.status().as_u16();
+    let status = response.status().as_u16();
     if status >= 500 || status == 401 {
         target.faults.record_failure(Cause::Status, format!("HTTP status {status}"));
     } else {
         target.faults.record_success();
     }
-    let mut answer = error_normalization::normalize(answer, target.dialect.family()).await;
-    let normalized = if is_cloudflare_error(status) { StatusCode::BAD_GATEWAY } else { answer.status() };
-    *answer.status_mut() = normalized;
-    record_rate_limits(target, &mut answer);
-    answer
+    let mut response = error_normalization::normalize(response, target.dialect.family()).await;
+    let normalized = if is_cloudflare_error(status) { StatusCode::BAD_GATEWAY } else { response.status() };
+    *response.status_mut() = normalized;
+    record_rate_limits(target, &mut response);
+    response
 }
 
 /// Returns whether the status is Cloudflare's report that the provider behind it did not respond properly.
@@ -170,8 +170,8 @@ fn is_cloudflare_error(status: u16) -> bool {
 fn record_failure(target: &Target, gate: &SendGate, failure: &CallFailure) -> Error {
     let os_error = |cause: &(dyn std::error::Error + 'static)| cause.downcast_ref::<std::io::Error>()?.raw_os_error();
     let error = match failure.kind {
-        FailureKind::Unprocessed(why) => {
-            gate.mark_unprocessed(why);
+        FailureKind::Unprocessed(reason) => {
+            gate.mark_unprocessed(reason);
             return Error::UpstreamClosed;
         }
         FailureKind::IdleClose => return Error::UpstreamClosed,

@@ -22,12 +22,12 @@ impl WithheldHeaders {
     /// Logs each withheld header name once, with the setting that would forward it.
     fn log_once(&self, names: &[&HeaderName]) {
         let mut known = self.0.lock();
-        let room = NAMES_MAX.saturating_sub(known.len());
+        let free_slots = NAMES_MAX.saturating_sub(known.len());
         let new: Vec<&str> = names.iter().filter(|name| !known.contains(**name)).map(|name| name.as_str()).collect();
-        if new.is_empty() || room == 0 {
+        if new.is_empty() || free_slots == 0 {
             return;
         }
-        known.extend(names.iter().take(room).map(|name| (*name).clone()));
+        known.extend(names.iter().take(free_slots).map(|name| (*name).clone()));
         drop(known);
         tracing::info!(
             "some client headers were not forwarded because they could identify the user; if a provider needs them, \
@@ -45,35 +45,35 @@ pub fn forwardable_headers(
     headers: &HeaderMap,
     family: Family,
     patterns: &[HeaderPattern],
-    held_back: &WithheldHeaders,
+    withheld: &WithheldHeaders,
 ) -> HeaderMap {
     let named = headers.get_all(header::CONNECTION);
     let named: Vec<&str> = named.iter().filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(',')).collect();
     let is_named = |name: &HeaderName| named.iter().any(|other| other.trim().eq_ignore_ascii_case(name.as_str()));
     let mut unknown = Vec::new();
-    let mut kept = HeaderMap::new();
+    let mut forwardable = HeaderMap::new();
     for (name, value) in headers {
         if is_never_forwarded(name) || is_named(name) {
             continue;
         }
         if is_generic_header(name) || family.vendor().accepts_header(name.as_str()) || matches_any(patterns, name) {
             let copy = HeaderValue::from_bytes(value.as_bytes());
-            kept.append(name.clone(), copy.unwrap_or_else(|_| value.clone()));
+            forwardable.append(name.clone(), copy.unwrap_or_else(|_| value.clone()));
         } else {
             unknown.push(name);
         }
     }
     if !unknown.is_empty() {
-        held_back.log_once(&unknown);
+        withheld.log_once(&unknown);
     }
-    kept
+    forwardable
 }
 
-/// Returns the subset of `kept` that a target receives. A translated request gets none of the headers that are specific
-/// to the client's API format.
-pub fn for_target(kept: &HeaderMap, target: &Target, is_translated: bool) -> HeaderMap {
+/// Returns the subset of `forwardable` that a target receives. A translated request gets none of the headers that are
+/// specific to the client's API format.
+pub fn for_target(forwardable: &HeaderMap, target: &Target, is_translated: bool) -> HeaderMap {
     let family = target.dialect.family();
-    let goes_on = |name: &HeaderName| {
+    let is_forwarded = |name: &HeaderName| {
         let is_own = if is_translated {
             is_trace_header(name)
         } else {
@@ -81,8 +81,8 @@ pub fn for_target(kept: &HeaderMap, target: &Target, is_translated: bool) -> Hea
         };
         is_own || matches_any(&target.client_headers, name)
     };
-    let mut headers = HeaderMap::with_capacity(kept.len() + 4);
-    for (name, value) in kept.iter().filter(|(name, _)| goes_on(name)) {
+    let mut headers = HeaderMap::with_capacity(forwardable.len() + 4);
+    for (name, value) in forwardable.iter().filter(|(name, _)| is_forwarded(name)) {
         headers.append(name.clone(), value.clone());
     }
     if is_translated {

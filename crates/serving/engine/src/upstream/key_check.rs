@@ -53,7 +53,7 @@ impl Client {
         // request below.
         drop(self.pool.checkout(base, Trust::Configured).await.map_err(|_| "the provider is unreachable")?);
         match tokio::time::timeout(RESPONSE_TIMEOUT, self.send_side_request(request)).await {
-            Ok(Ok(answer)) => Ok(answer.status().as_u16()),
+            Ok(Ok(response)) => Ok(response.status().as_u16()),
             Ok(Err(cause)) if cause.is_connect() => Err("the provider is unreachable".to_owned()),
             Ok(Err(_)) => Err("the provider closed the connection".to_owned()),
             Err(_) => Err("the request to the provider timed out".to_owned()),

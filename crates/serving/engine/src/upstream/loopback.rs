@@ -32,23 +32,23 @@ struct LoopbackRequest<'a> {
 
 /// Returns the response to a chat request.
 pub(super) fn respond(body: &[u8]) -> UpstreamResponse {
-    let asked: LoopbackRequest<'_> = match serde_json::from_slice(body) {
-        Ok(asked) => asked,
+    let request: LoopbackRequest<'_> = match serde_json::from_slice(body) {
+        Ok(request) => request,
         Err(cause) => {
             let error = json!({"error": {"message": format!("The loopback model cannot parse the request: {cause}."),
                 "type": "invalid_request_error", "param": null, "code": null}});
             return response(400, "application/json", error.to_string().into());
         }
     };
-    let reply = Reply::for_request(&asked);
-    if asked.stream == Some(true) {
-        let wants_usage = asked.stream_options.as_ref().is_some_and(|options| options["include_usage"] == true);
-        let events = reply.events(&asked.model, wants_usage).into_iter();
+    let reply = Reply::for_request(&request);
+    if request.stream == Some(true) {
+        let wants_usage = request.stream_options.as_ref().is_some_and(|options| options["include_usage"] == true);
+        let events = reply.events(&request.model, wants_usage).into_iter();
         let frames = events.map(|event| Ok::<_, Infallible>(Frame::data(Bytes::from(event))));
         let body = StreamBody::new(futures_util::stream::iter(frames));
         return response(200, "text/event-stream", reqwest::Body::wrap(body));
     }
-    response(200, "application/json", reply.to_json(&asked.model).to_string().into())
+    response(200, "application/json", reply.to_json(&request.model).to_string().into())
 }
 
 fn response(status: u16, content_type: &'static str, body: reqwest::Body) -> UpstreamResponse {
@@ -67,34 +67,34 @@ struct Reply {
 }
 
 impl Reply {
-    fn for_request(asked: &LoopbackRequest<'_>) -> Self {
-        let mut said = String::new();
+    fn for_request(request: &LoopbackRequest<'_>) -> Self {
+        let mut last_text = String::new();
         let mut prompt_tokens = 0;
-        for message in &asked.messages {
-            said.clear();
+        for message in &request.messages {
+            last_text.clear();
             json::visit_texts(message.get(), &mut |piece| match piece {
                 TokenSource::Text(text) => {
                     prompt_tokens += TOKENIZER.count(text);
-                    said.push_str(text);
+                    last_text.push_str(text);
                 }
                 _ => prompt_tokens += 1,
             });
         }
-        let text = format!("You said: {said}");
-        let most = asked.max_completion_tokens.or(asked.max_tokens).unwrap_or(u64::MAX);
+        let text = format!("You said: {last_text}");
+        let output_max = request.max_completion_tokens.or(request.max_tokens).unwrap_or(u64::MAX);
         let mut words = Vec::new();
         let mut tokens = 0;
         let mut finish = "stop";
         for word in text.split_inclusive(' ') {
             let more = TOKENIZER.count(word);
-            if tokens + more > most {
+            if tokens + more > output_max {
                 finish = "length";
                 break;
             }
             tokens += more;
             words.push(word.to_owned());
         }
-        let choices = asked.n.unwrap_or(1).clamp(1, 128);
+        let choices = request.n.unwrap_or(1).clamp(1, 128);
         Self { words, finish, choices, prompt_tokens, completion_tokens: tokens * choices }
     }
 

@@ -48,13 +48,13 @@ impl Client {
     /// Runs all chat tests on a target's model. If they all fail, tries embeddings and then other endpoint types.
     pub async fn check_model(&self, target: &Target, model: &str) -> Vec<ModelCheckResult> {
         let model = &*target.upstream_model(&model.into());
-        let mut asked = vec![json!({}), json!({ "stream": true }), json!({})];
+        let mut bodies = vec![json!({}), json!({ "stream": true }), json!({})];
         let parameters =
             json!({ "type": "object", "properties": { "word": { "type": "string" } }, "required": ["word"] });
         let tool = json!({ "name": "say", "description": "Says a word.", "parameters": parameters });
-        asked[2]["tools"] = json!([{ "type": "function", "function": tool }]);
-        asked[2]["tool_choice"] = json!({ "type": "function", "function": { "name": "say" } });
-        let calls = ["plain", "stream", "tool"].into_iter().zip(asked).map(|(call, mut body)| {
+        bodies[2]["tools"] = json!([{ "type": "function", "function": tool }]);
+        bodies[2]["tool_choice"] = json!({ "type": "function", "function": { "name": "say" } });
+        let calls = ["plain", "stream", "tool"].into_iter().zip(bodies).map(|(call, mut body)| {
             body["model"] = model.into();
             body["messages"] = json!([{ "role": "user", "content": "Say the word OK." }]);
             self.run_check(target, model, (call, Wire::Chat), body)
@@ -70,10 +70,10 @@ impl Client {
         }
         // Try other endpoint types only if the server rejected this type. A wrong key or an unavailable server would
         // just fail again.
-        let is_other = |why: &String| {
+        let is_other = |reason: &String| {
             ["400", "403", "404", "405", "422", "501"]
                 .iter()
-                .any(|status| why.starts_with(&format!("HTTP status {status}")))
+                .any(|status| reason.starts_with(&format!("HTTP status {status}")))
         };
         if !tried.iter().all(|tried| tried.why.as_ref().is_some_and(is_other)) {
             return tried;
@@ -81,28 +81,34 @@ impl Client {
         self.check_other_endpoints(target, model).await.map_or(tried, |other| vec![other])
     }
 
-    async fn run_check(&self, target: &Target, model: &str, of: (&'static str, Wire), body: Value) -> ModelCheckResult {
-        let began = Instant::now();
-        let outcome = match tokio::time::timeout(REQUEST_TIMEOUT, self.call(target, model, of, &body)).await {
+    async fn run_check(
+        &self,
+        target: &Target,
+        model: &str,
+        check: (&'static str, Wire),
+        body: Value,
+    ) -> ModelCheckResult {
+        let started_at = Instant::now();
+        let outcome = match tokio::time::timeout(REQUEST_TIMEOUT, self.call(target, model, check, &body)).await {
             Ok(outcome) => outcome,
             Err(_) => Err(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs())),
         };
-        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        ModelCheckResult { call: of.0, works: outcome.is_ok(), why: outcome.err(), took_ms }
+        let duration_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        ModelCheckResult { call: check.0, works: outcome.is_ok(), why: outcome.err(), took_ms: duration_ms }
     }
 
     async fn call(
         &self,
         target: &Target,
         model: &str,
-        (call, asked_in): (&str, Wire),
+        (call, client_wire): (&str, Wire),
         body: &Value,
     ) -> Result<(), String> {
         let body = Bytes::from(body.to_string());
-        let route = Route::from_wire(asked_in);
-        let asked = Wire::parse_outline(&route, &body).map_err(|error| error.to_string())?;
-        let wire = target.wire(asked_in).ok_or("the provider does not support this endpoint")?;
-        let (wire, profile) = target.profile(asked_in, wire, model);
+        let route = Route::from_wire(client_wire);
+        let outline = Wire::parse_outline(&route, &body).map_err(|error| error.to_string())?;
+        let wire = target.wire(client_wire).ok_or("the provider does not support this endpoint")?;
+        let (wire, profile) = target.profile(client_wire, wire, model);
         let changes = RequestChanges {
             model,
             output_max: None,
@@ -110,21 +116,23 @@ impl Client {
             profile,
             caching: PromptCaching::Off,
         };
-        let written = dialects::build_upstream_body(&asked, &body, wire, changes).map_err(|error| error.to_string())?;
+        let written =
+            dialects::build_upstream_body(&outline, &body, wire, changes).map_err(|error| error.to_string())?;
         let api = target.cloud.as_ref().map(|cloud| cloud.api);
         let body = written.body.to_bytes();
         let fitted = api.map(|api| api.adapt_request(wire, model, &body, &ClaudeHeaders::default())).transpose();
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let path =
             api.map_or_else(|| wire.path(model, call == "stream"), |api| api.path(wire, model, call == "stream"));
-        let (answer, secrets) = self.post(target, &path, (HeaderValue::from_static("application/json"), body)).await?;
-        let status = answer.status();
-        let whole = read(answer).await?;
+        let (response, secrets) =
+            self.post(target, &path, (HeaderValue::from_static("application/json"), body)).await?;
+        let status = response.status();
+        let whole = read(response).await?;
         let outcome = if !status.is_success() {
             let message = dialects::parse_error(wire.family(), status.as_u16(), &whole).message;
             Err(format!("HTTP status {}: {message}", status.as_u16()))
         } else if let Some(failed) =
-            dialects::detect_failed_response(asked_in, wire, &whole).filter(|_| call != "stream")
+            dialects::detect_failed_response(client_wire, wire, &whole).filter(|_| call != "stream")
         {
             Err(failed.failure.message)
         } else if wire.is_embedding() {
@@ -133,8 +141,8 @@ impl Client {
             validate_response(call, wire, written.turned, &whole)
         };
         // The body is already masked, but decoding its JSON escapes can reveal another copy of a secret.
-        outcome.map_err(|why| {
-            secrets.remove_from(&why).chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
+        outcome.map_err(|reason| {
+            secrets.remove_from(&reason).chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
         })
     }
 
@@ -171,18 +179,21 @@ impl Client {
         Ok((secret_masking::mask_secrets(self.send_check_request(request).await?, &secrets), secrets))
     }
 
-    async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<(UpstreamResponse, SentSecrets), String> {
-        let why = || Some(asked.target.identity()?.failure()?.why);
-        let shown = self.cloud_credential(asked.target).await;
-        let shown = shown.map_err(|_| {
-            format!("cannot get a cloud access token: {}", why().as_deref().unwrap_or("the request timed out"))
+    async fn post_to_cloud(&self, cloud_request: CloudRequest<'_>) -> Result<(UpstreamResponse, SentSecrets), String> {
+        let failure_reason = || Some(cloud_request.target.identity()?.failure()?.why);
+        let credential = self.cloud_credential(cloud_request.target).await;
+        let credential = credential.map_err(|_| {
+            format!(
+                "cannot get a cloud access token: {}",
+                failure_reason().as_deref().unwrap_or("the request timed out")
+            )
         })?;
-        let (base, path, headers) = asked.head(&shown).await.map_err(|error| error.to_string())?;
+        let (base, path, headers) = cloud_request.head(&credential).await.map_err(|error| error.to_string())?;
         let mut request = reqwest::Request::new(Method::POST, join_url(base, &path));
-        (*request.headers_mut(), *request.body_mut()) = (headers, Some(asked.body.to_bytes().into()));
-        let answer = normalize_response(asked.cloud, self.send_check_request(request).await?).await;
-        let secrets = SentSecrets::new(shown.secret(), asked.base);
-        Ok((secret_masking::mask_secrets(answer, &secrets), secrets))
+        (*request.headers_mut(), *request.body_mut()) = (headers, Some(cloud_request.body.to_bytes().into()));
+        let response = normalize_response(cloud_request.cloud, self.send_check_request(request).await?).await;
+        let secrets = SentSecrets::new(credential.secret(), cloud_request.base);
+        Ok((secret_masking::mask_secrets(response, &secrets), secrets))
     }
 
     async fn send_check_request(&self, request: reqwest::Request) -> Result<UpstreamResponse, String> {
@@ -193,11 +204,11 @@ impl Client {
     }
 }
 
-async fn read(answer: UpstreamResponse) -> Result<Bytes, String> {
-    let mut body = answer.into_body().into_data_stream();
+async fn read(response: UpstreamResponse) -> Result<Bytes, String> {
+    let mut body = response.into_body().into_data_stream();
     let mut whole = BytesMut::new();
-    while let Some(piece) = body.next().await {
-        whole.extend_from_slice(&piece.map_err(|_| "the provider's response was interrupted".to_owned())?);
+    while let Some(chunk) = body.next().await {
+        whole.extend_from_slice(&chunk.map_err(|_| "the provider's response was interrupted".to_owned())?);
         if whole.len() > BYTES_MAX {
             return Err("the response is too large".to_owned());
         }
@@ -206,8 +217,8 @@ async fn read(answer: UpstreamResponse) -> Result<Bytes, String> {
 }
 
 /// Checks that a response contains what the test requested.
-fn validate_response(call: &str, wire: Wire, turned: Rewrites, whole: &[u8]) -> Result<(), String> {
-    let mut reader = Reader::new(wire, "trial").with_rewrites(turned);
+fn validate_response(call: &str, wire: Wire, rewrites: Rewrites, whole: &[u8]) -> Result<(), String> {
+    let mut reader = Reader::new(wire, "trial").with_rewrites(rewrites);
     let mut events = Vec::new();
     if call == "stream" {
         let lines = whole.split(|&byte| byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
@@ -222,11 +233,11 @@ fn validate_response(call: &str, wire: Wire, turned: Rewrites, whole: &[u8]) -> 
         return Err(failed.message.clone());
     }
     let is_tool = |event: &Event| matches!(event, Event::Open(Block::Tool { .. }));
-    let says_something = |event: &Event| matches!(event, Event::Open(_) | Event::Delta(_));
+    let has_content = |event: &Event| matches!(event, Event::Open(_) | Event::Delta(_));
     match call {
         "tool" if !events.iter().any(is_tool) => Err("the model responded without calling the tool".to_owned()),
         "stream" if events.is_empty() => Err("the provider did not stream the response".to_owned()),
-        _ if !events.iter().any(says_something) => Err("the response is empty".to_owned()),
+        _ if !events.iter().any(has_content) => Err("the response is empty".to_owned()),
         _ => Ok(()),
     }
 }

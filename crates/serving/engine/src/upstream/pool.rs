@@ -1,6 +1,6 @@
 //! The pool of upstream connections.
 //!
-//! Three rules keep distance from causing failures (decision 0050):
+//! Three rules keep network latency from causing failures (decision 0050):
 //!
 //! 1. A connection is opened by its own task, limited only by `upstream.connect_timeout_ms`. A request that stops
 //!    waiting never cancels it.
@@ -32,7 +32,8 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The interval of the check for expired idle connections. This is local housekeeping, so distance cannot affect it.
+/// The interval of the check for expired idle connections. This is local housekeeping, so network latency cannot affect
+/// it.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The source of an address, which decides how it may be reached.

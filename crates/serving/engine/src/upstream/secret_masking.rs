@@ -13,31 +13,31 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 /// Removes a credential and the secrets of `base` from the headers and body of an error. Other responses are unchanged.
-pub(super) fn mask_credential(answer: UpstreamResponse, sent: Option<&Credential>, base: &Url) -> UpstreamResponse {
-    mask_key(answer, sent.map_or(&[], Credential::key), base)
+pub(super) fn mask_credential(response: UpstreamResponse, sent: Option<&Credential>, base: &Url) -> UpstreamResponse {
+    mask_key(response, sent.map_or(&[], Credential::key), base)
 }
 
 /// Removes secrets like [`mask_credential`], for a key or token that is given as bytes.
-pub(super) fn mask_key(answer: UpstreamResponse, key: &[u8], base: &Url) -> UpstreamResponse {
-    if !answer.status().is_client_error() && !answer.status().is_server_error() {
-        return answer;
+pub(super) fn mask_key(response: UpstreamResponse, key: &[u8], base: &Url) -> UpstreamResponse {
+    if !response.status().is_client_error() && !response.status().is_server_error() {
+        return response;
     }
-    mask_secrets(answer, &SentSecrets::new(key, base))
+    mask_secrets(response, &SentSecrets::new(key, base))
 }
 
 /// Removes secrets from a response with any status.
-pub(super) fn mask_secrets(answer: UpstreamResponse, secrets: &SentSecrets) -> UpstreamResponse {
-    secrets.iter().fold(answer, |answer, secret| mask_one_secret(answer, secret.as_bytes()))
+pub(super) fn mask_secrets(response: UpstreamResponse, secrets: &SentSecrets) -> UpstreamResponse {
+    secrets.iter().fold(response, |response, secret| mask_one_secret(response, secret.as_bytes()))
 }
 
-fn mask_one_secret(mut answer: UpstreamResponse, key: &[u8]) -> UpstreamResponse {
-    for value in answer.headers_mut().values_mut() {
+fn mask_one_secret(mut response: UpstreamResponse, key: &[u8]) -> UpstreamResponse {
+    for value in response.headers_mut().values_mut() {
         if memmem::find(value.as_bytes(), key).is_some() {
             *value = HeaderValue::from_static(PLACEHOLDER);
         }
     }
     let key = Bytes::copy_from_slice(key);
-    answer.map(|body| reqwest::Body::wrap(MaskedBody { body, key, held: BytesMut::new() }))
+    response.map(|body| reqwest::Body::wrap(MaskedBody { body, key, held: BytesMut::new() }))
 }
 
 /// A body in which every occurrence of a key is masked.
@@ -71,17 +71,17 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
     }
 }
 
-/// Drains `held` except for a trailing prefix of the key, and replaces each complete key with the placeholder.
-fn drain_masked(held: &mut BytesMut, key: &[u8]) -> Bytes {
+/// Drains `pending` except for a trailing prefix of the key, and replaces each complete key with the placeholder.
+fn drain_masked(pending: &mut BytesMut, key: &[u8]) -> Bytes {
     let mut passed = BytesMut::new();
-    while let Some(at) = memmem::find(held, key) {
-        passed.extend_from_slice(&held.split_to(at));
+    while let Some(at) = memmem::find(pending, key) {
+        passed.extend_from_slice(&pending.split_to(at));
         passed.extend_from_slice(PLACEHOLDER.as_bytes());
-        let _ = held.split_to(key.len());
+        let _ = pending.split_to(key.len());
     }
-    let most = held.len().min(key.len() - 1);
-    let beginning = (1..=most).rev().find(|&length| held.ends_with(&key[..length])).unwrap_or(0);
-    let rest = held.split_to(held.len() - beginning);
+    let prefix_max = pending.len().min(key.len() - 1);
+    let prefix_length = (1..=prefix_max).rev().find(|&length| pending.ends_with(&key[..length])).unwrap_or(0);
+    let rest = pending.split_to(pending.len() - prefix_length);
     passed.extend_from_slice(&rest);
     passed.freeze()
 }

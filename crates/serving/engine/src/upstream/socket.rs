@@ -25,8 +25,8 @@ pub type ProviderSocket = WebSocketStream<reqwest::Upgraded>;
 struct OpenedSocket(Arc<Mutex<Option<ProviderSocket>>>);
 
 /// Takes the WebSocket out of a response that opened one.
-pub fn take_socket(answer: &UpstreamResponse) -> Option<ProviderSocket> {
-    answer.extensions().get::<OpenedSocket>()?.0.lock().take()
+pub fn take_socket(response: &UpstreamResponse) -> Option<ProviderSocket> {
+    response.extensions().get::<OpenedSocket>()?.0.lock().take()
 }
 
 impl Client {
@@ -56,27 +56,28 @@ impl Client {
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
         headers.insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         headers.insert(SEC_WEBSOCKET_KEY, HeaderValue::try_from(&key).map_err(|_| Error::Internal)?);
-        let asked = self.http_clients.for_sockets().get(url.clone()).headers(headers).send();
+        let sending = self.http_clients.for_sockets().get(url.clone()).headers(headers).send();
         let until = deadline.min(Instant::now() + self.first_byte_max);
-        let said =
-            tokio::time::timeout_at(until, asked).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
+        let handshake_response =
+            tokio::time::timeout_at(until, sending).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
                 let cause = CallFailure::from(cause);
                 target.faults.record_failure(Cause::from_failure(&cause), cause.root_cause());
                 Error::UpstreamUnreachable
             })?;
-        let accepted = said.headers().get(SEC_WEBSOCKET_ACCEPT);
+        let accepted = handshake_response.headers().get(SEC_WEBSOCKET_ACCEPT);
         let is_accepted = accepted.is_some_and(|accepted| *accepted == derive_accept_key(key.as_bytes()));
-        let answer = match said.status() {
-            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.finish_upgrade(said).await?,
+        let response = match handshake_response.status() {
+            StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.finish_upgrade(handshake_response).await?,
             status if status.is_client_error() || status.is_server_error() => {
-                let mut answer = error_normalization::normalize(said.into(), target.dialect.family()).await;
-                record_rate_limits(target, &mut answer);
-                secret_masking::mask_key(answer, &secret, target.base().unwrap_or(&url))
+                let mut response =
+                    error_normalization::normalize(handshake_response.into(), target.dialect.family()).await;
+                record_rate_limits(target, &mut response);
+                secret_masking::mask_key(response, &secret, target.base().unwrap_or(&url))
             }
             _ => return Err(Error::UpstreamBroken("is not a WebSocket handshake")),
         };
         gate.pass_responded();
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the request URL, the headers including the credential, and the credential's secret.
@@ -88,24 +89,27 @@ impl Client {
     ) -> Result<(Url, HeaderMap, Vec<u8>), Error> {
         let TargetLocation::Http { base, credentials } = &target.place else { return Err(Error::UpstreamUnreachable) };
         if let Some(cloud) = &target.cloud {
-            let shown = self.cloud_credential(target).await?;
+            let cloud_credential = self.cloud_credential(target).await?;
             let request = CloudRequest { target, cloud, base, path, headers, body: super::Payload::default() };
-            let (base, path, headers) = request.head(&shown).await?;
-            return Ok((join_url(base, &path), headers, shown.secret().to_vec()));
+            let (base, path, headers) = request.head(&cloud_credential).await?;
+            return Ok((join_url(base, &path), headers, cloud_credential.secret().to_vec()));
         }
         let credential = credentials.active().credential;
         credential.iter().for_each(|credential| credential.add_header(&mut headers));
         Ok((join_url(base, path), headers, credential.map(|credential| credential.key().to_vec()).unwrap_or_default()))
     }
 
-    async fn finish_upgrade(&self, said: reqwest::Response) -> Result<UpstreamResponse, Error> {
-        let mut answer = Response::new(reqwest::Body::default());
-        *answer.headers_mut() = said.headers().clone();
-        let stream = said.upgrade().await.map_err(|_| Error::UpstreamUnreachable)?;
-        let most = Some(self.event_bytes_max);
-        let config = WebSocketConfig::default().read_buffer_size(16 << 10).max_message_size(most).max_frame_size(most);
+    async fn finish_upgrade(&self, handshake_response: reqwest::Response) -> Result<UpstreamResponse, Error> {
+        let mut response = Response::new(reqwest::Body::default());
+        *response.headers_mut() = handshake_response.headers().clone();
+        let stream = handshake_response.upgrade().await.map_err(|_| Error::UpstreamUnreachable)?;
+        let message_bytes_max = Some(self.event_bytes_max);
+        let config = WebSocketConfig::default()
+            .read_buffer_size(16 << 10)
+            .max_message_size(message_bytes_max)
+            .max_frame_size(message_bytes_max);
         let socket = WebSocketStream::from_raw_socket(stream, Role::Client, Some(config)).await;
-        answer.extensions_mut().insert(OpenedSocket(Arc::new(Mutex::new(Some(socket)))));
-        Ok(answer)
+        response.extensions_mut().insert(OpenedSocket(Arc::new(Mutex::new(Some(socket)))));
+        Ok(response)
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn describe_alert(alert: &Value) -> String {
     };
     let number = |name: &str| alert[name].as_u64().unwrap_or_default();
     let clause = |name: &str| text(name).trim_end_matches('.').to_owned();
-    let who = match (text("scope"), text("name")) {
+    let subject = match (text("scope"), text("name")) {
         (scope, _) if scope.is_empty() => "API keys without a team".to_owned(),
         (scope, name) if name.is_empty() => scope,
         (scope, name) if scope.starts_with("key:") => format!("API key \"{name}\""),
@@ -41,17 +41,17 @@ pub(super) fn describe_alert(alert: &Value) -> String {
             };
             format!(
                 "{} has used {}, reaching {}% of its {}.",
-                capitalize(&who),
+                capitalize(&subject),
                 format_amount(kind, number("used")),
                 number("percent"),
                 describe_quota(kind, Some(number("limit")))
             )
         }
         Some("firewall_refused") => {
-            format!("Guardrail \"{}\" blocked {} from {who}.", text("rule"), plural(number("refused"), "request"))
+            format!("Guardrail \"{}\" blocked {} from {subject}.", text("rule"), plural(number("refused"), "request"))
         }
         Some("usage_implausible") => format!(
-            "Target \"{}\" reported implausibly high usage for request {} from {who}, which was charged {}. Check \
+            "Target \"{}\" reported implausibly high usage for request {} from {subject}, which was charged {}. Check \
              the request against the provider's usage records.",
             text("provider"),
             text("request_id"),

@@ -1,4 +1,4 @@
-//! Alerts the webhook about requests that a firewall rule blocked.
+//! Alerts the webhook about requests that a guardrail rule blocked.
 //!
 //! Each rule and team gets at most one alert per hour, with the number of requests since the previous alert. Nodes add
 //! up the counts in the database. A node that finds counts to report marks them as reported and then sends the alerts.
@@ -33,13 +33,13 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
     let Sender { leader, identity, webhook } = sender;
     Box::pin(async move {
         let (mut waiting, mut pause): (VecDeque<Alert>, _) = (VecDeque::new(), Duration::ZERO);
-        let mut look = interval(POLL_INTERVAL);
+        let mut ticker = interval(POLL_INTERVAL);
         let mut next = Instant::now();
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < RETRY_PERIOD_US);
             tokio::select! {
-                _ = look.tick(), if waiting.len() < QUEUED_MAX => {
+                _ = ticker.tick(), if waiting.len() < QUEUED_MAX => {
                     let now_us = base::clock::wall_us();
                     let found = claim_unreported(identity.database(), now_us).await;
                     // A successful query must not hide a failing webhook.
@@ -73,8 +73,8 @@ async fn claim_unreported(database: &Database, now_us: u64) -> Result<Vec<Blocke
     database.fetch_all(query.bind(now_us).bind(now_us.saturating_sub(COOLDOWN_US))).await?.iter().map(read).collect()
 }
 
-fn alert(refusals: &BlockedCount, now_us: u64) -> Alert {
-    let BlockedCount { rule, team, refused } = refusals;
+fn alert(blocked: &BlockedCount, now_us: u64) -> Alert {
+    let BlockedCount { rule, team, refused } = blocked;
     let scope = team.map(|team| format!("team:{}", hex::encode(team)));
     let digest = Sha256::digest(format!("firewall_refused {rule} {} {now_us}", scope.as_deref().unwrap_or_default()));
     let id = hex::encode(&digest[..16]);
@@ -91,10 +91,10 @@ mod tests {
     use gateway_config::{Quotas, Secret};
     use store::identity::Identity;
 
-    async fn refuse(database: &Database, team: &str, refused: u64) {
+    async fn refuse(database: &Database, team: &str, count: u64) {
         let add = sql("INSERT INTO firewall_refusals (rule, team, refused) VALUES ('card', $1, $2) \
                        ON CONFLICT (rule, team) DO UPDATE SET refused = firewall_refusals.refused + excluded.refused");
-        assert_eq!(database.run(add.bind(team).bind(refused)).await.unwrap(), 1);
+        assert_eq!(database.run(add.bind(team).bind(count)).await.unwrap(), 1);
     }
 
     #[tokio::test]
@@ -106,8 +106,8 @@ mod tests {
             let database = Database::open(&url).await.unwrap();
             let untold = async |at_us| {
                 let mut untold = claim_unreported(&database, at_us).await.unwrap();
-                untold.sort_by_key(|refusals| refusals.team);
-                untold.into_iter().map(|refusals| (refusals.team, refusals.refused)).collect::<Vec<_>>()
+                untold.sort_by_key(|blocked| blocked.team);
+                untold.into_iter().map(|blocked| (blocked.team, blocked.refused)).collect::<Vec<_>>()
             };
             let begin = 1_790_000_000_000_000;
             let team = hex::encode([2; 16]);
@@ -132,17 +132,17 @@ mod tests {
             Webhook::from_config(&Quotas { alert_url: Secret::new(hook.url()), ..Quotas::default() }).unwrap().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
-        let refusals = BlockedCount { rule: "card".to_owned(), team: None, refused: 7 };
-        let mut waiting = VecDeque::from([alert(&refusals, 1)]);
+        let blocked = BlockedCount { rule: "card".to_owned(), team: None, refused: 7 };
+        let mut waiting = VecDeque::from([alert(&blocked, 1)]);
         let reporter = identity.jobs().reporter(jobs::Job::new("alerts"));
         let pause = send(&mut waiting, &identity, Some(&webhook), Duration::ZERO, &reporter).await;
         assert_eq!((pause, waiting.len()), (Duration::from_secs(1), 1));
         assert_eq!(send(&mut waiting, &identity, Some(&webhook), pause, &reporter).await, Duration::ZERO);
         assert!(waiting.is_empty());
-        let mut told: serde_json::Value = serde_json::from_slice(&hook.wait_calls(2).await[1].body).unwrap();
-        assert_eq!(told["id"].take().as_str().map(str::len), Some(32));
-        let what = "Guardrail \"card\" blocked 7 requests from API keys without a team.";
-        let expected = json!({ "id": null, "type": "firewall_refused", "what": what, "scope": null, "name": null, "rule": "card", "refused": 7 });
-        assert_eq!(told, expected);
+        let mut payload: serde_json::Value = serde_json::from_slice(&hook.wait_calls(2).await[1].body).unwrap();
+        assert_eq!(payload["id"].take().as_str().map(str::len), Some(32));
+        let message = "Guardrail \"card\" blocked 7 requests from API keys without a team.";
+        let expected = json!({ "id": null, "type": "firewall_refused", "what": message, "scope": null, "name": null, "rule": "card", "refused": 7 });
+        assert_eq!(payload, expected);
     }
 }

@@ -8,7 +8,7 @@ pub(super) fn check_overload(app: &App) -> Option<KeyedFinding> {
     let shed = app.overload.recently_shed()?;
     let node = node_subject(app);
     let seconds = shed.since.as_secs().max(1);
-    let what = format!(
+    let summary = format!(
         "{node} is short of CPU and rejected {} with status 503 in the last {seconds} s",
         base::format::plural(shed.requests, "request")
     );
@@ -25,5 +25,5 @@ pub(super) fn check_overload(app: &App) -> Option<KeyedFinding> {
         ),
     };
     let next = "If a client is in a retry loop, stop it. Otherwise, give the node more CPU or add nodes";
-    Some(new_finding("overloaded", &node, false, [what, affected, next.to_owned()]))
+    Some(new_finding("overloaded", &node, false, [summary, affected, next.to_owned()]))
 }

@@ -38,7 +38,7 @@ impl EditPlan {
         let after = declared_settings(&file.with_added(after).0);
         let none = Settings::new();
         let pools: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-        let of_pool = |pool: &String| {
+        let pool_patch = |pool: &String| {
             let old = before.get(pool);
             let new = after.get(pool);
             let named = named.get(pool);
@@ -50,7 +50,7 @@ impl EditPlan {
             let patch = patch(old.unwrap_or(&none), new.unwrap_or(&none), is_named, &current);
             (!patch.is_empty()).then(|| (pool.clone(), patch))
         };
-        Self(pools.into_iter().filter_map(of_pool).collect())
+        Self(pools.into_iter().filter_map(pool_patch).collect())
     }
 
     /// Returns the models before the change, with the current value of each limit that the change replaces. A rollback restores these.

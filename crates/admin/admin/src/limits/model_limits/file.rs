@@ -98,7 +98,7 @@ impl FileLimits {
 
     fn patches(&self, before: &Record, pools: &BTreeMap<String, Settings>) -> BTreeMap<String, Settings> {
         let none = Settings::new();
-        let of_pool = |(pool, after): (&String, &Settings)| {
+        let pool_patch = |(pool, after): (&String, &Settings)| {
             // A pool that is new to the file gets all the limits that it declares.
             let is_new = !before.pools.contains_key(pool);
             let old = before.pools.get(pool).or_else(|| before.removed.get(pool)).unwrap_or(&none);
@@ -106,7 +106,7 @@ impl FileLimits {
             let patch = patch(old, after, |key| is_new && after.contains_key(key), &current);
             (!patch.is_empty()).then(|| (pool.clone(), patch))
         };
-        pools.iter().filter_map(of_pool).collect()
+        pools.iter().filter_map(pool_patch).collect()
     }
 }
 

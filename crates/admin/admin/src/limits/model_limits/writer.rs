@@ -58,9 +58,9 @@ impl LimitWriter {
             let mut ops = Vec::new();
             let mut proposed = Vec::new();
             for (name, patch) in pending {
-                let of_pool = self.ops(name, patch)?;
-                proposed.extend((!of_pool.is_empty()).then_some((ops.len(), (name, patch))));
-                ops.extend(of_pool);
+                let pool_ops = self.ops(name, patch)?;
+                proposed.extend((!pool_ops.is_empty()).then_some((ops.len(), (name, patch))));
+                ops.extend(pool_ops);
             }
             if ops.is_empty() {
                 return Ok(());

@@ -24,7 +24,7 @@ const LOOKBACK_US: u64 = 600_000_000;
 pub(crate) struct Competitors {
     /// The callers that were using the limit when the request arrived, largest share first.
     pub(crate) held_by: Vec<Share>,
-    /// The start of the period that `held_by` covers, or `None` if it covers the requests running at that moment.
+    /// The start of the period that `holders` covers, or `None` if it covers the requests running at that moment.
     pub(crate) since_us: Option<u64>,
     /// The callers that were served while the request waited.
     pub(crate) went_first: Vec<Share>,
@@ -64,7 +64,7 @@ impl Competitors {
 
 async fn find_in_records(
     identity: &Identity,
-    own: &Head,
+    request_head: &Head,
     limit: &ReachedLimit,
     entry: &Entry,
 ) -> Result<Competitors, AdminError> {
@@ -76,21 +76,22 @@ async fn find_in_records(
         DecisionReader::open(identity, at_us.saturating_sub(LOOKBACK_US)..decided_us.saturating_add(1)).await?;
     let is_partial = records.retain_nearest(at_us, READ_MAX);
     let is_under = |head: &Head| match (&limit.of, limit.scope()) {
-        (ReachedLimitOwner::Pool(_), _) => head.terms.pool == own.terms.pool,
+        (ReachedLimitOwner::Pool(_), _) => head.terms.pool == request_head.terms.pool,
         (_, scope) => scope.is_some_and(|scope| head.who.limit_owner(scope).is_some()),
     };
-    let mut held_by = Shares::new();
-    let mut went_first = Shares::new();
+    let mut holders = Shares::new();
+    let mut served_first = Shares::new();
     while let Some(slots) = records.next().await? {
         for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
-            let (AttemptEnd::Called(call), began_us) = (other.facts.end, other.decided_us()) else { continue };
-            if began_us > decided_us || other.request == entry.request || !is_under(head) {
+            let (AttemptEnd::Called(call), started_us) = (other.facts.end, other.decided_us()) else { continue };
+            if started_us > decided_us || other.request == entry.request || !is_under(head) {
                 continue;
             }
-            let holds = since_us.map_or(began_us.saturating_add(call.took_us) > at_us, |since_us| began_us >= since_us);
-            let shares = match began_us > at_us && entry.facts.queued_us() > 0 {
-                true => &mut went_first,
-                false if holds => &mut held_by,
+            let is_holder =
+                since_us.map_or(started_us.saturating_add(call.took_us) > at_us, |since_us| started_us >= since_us);
+            let shares = match started_us > at_us && entry.facts.queued_us() > 0 {
+                true => &mut served_first,
+                false if is_holder => &mut holders,
                 false => continue,
             };
             let rates = Spend::from(call.charged).rates(1);
@@ -99,7 +100,7 @@ async fn find_in_records(
             *amount = amount.saturating_add(rates.get(usize::from(dimension_number(dimension))).copied().unwrap_or(1));
         }
     }
-    Ok(Competitors { held_by: largest_first(held_by), since_us, went_first: largest_first(went_first), is_partial })
+    Ok(Competitors { held_by: largest_first(holders), since_us, went_first: largest_first(served_first), is_partial })
 }
 
 async fn find_for_quota(
@@ -114,11 +115,11 @@ async fn find_for_quota(
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
     let since_us = window_start_us(calendar, clock, kind, at_us);
     let calendar = calendar.clone();
-    let of = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
+    let owner_id = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
     let only = ReportFilter {
-        key: of(ScopeKind::Key),
-        user: of(ScopeKind::User),
-        team: of(ScopeKind::Team),
+        key: owner_id(ScopeKind::Key),
+        user: owner_id(ScopeKind::User),
+        team: owner_id(ScopeKind::Team),
         ..ReportFilter::default()
     };
     let rows = identity.report(ReportSize::Page, async move |database| {
@@ -141,7 +142,8 @@ async fn find_for_quota(
 }
 
 fn largest_first(shares: Shares) -> Vec<Share> {
-    let mut all: Vec<_> = shares.into_iter().map(|(who, (requests, amount))| Share { who, requests, amount }).collect();
+    let mut all: Vec<_> =
+        shares.into_iter().map(|(caller, (requests, amount))| Share { who: caller, requests, amount }).collect();
     all.sort_by_key(|share| Reverse((share.amount, share.requests)));
     all
 }

@@ -20,18 +20,18 @@ pub(crate) struct Names<'a> {
 }
 
 /// Returns the three sentences that explain a request.
-pub(crate) fn summarize(story: &RequestHistory, others: &Competitors, names: &Names<'_>) -> [String; 3] {
-    let [why, next] = match story.limited_attempt() {
-        Some((head, entry)) if head.refusal.is_some() || story.last().0.refusal.is_none() => {
+pub(crate) fn summarize(history: &RequestHistory, others: &Competitors, names: &Names<'_>) -> [String; 3] {
+    let [reason, next] = match history.limited_attempt() {
+        Some((head, entry)) if head.refusal.is_some() || history.last().0.refusal.is_none() => {
             let limit = head.limit.as_deref().expect("only a try that met a limit is held up");
             match limit.scope() {
-                None => explain_model_limit(story, (head, entry), others),
+                None => explain_model_limit(history, (head, entry), others),
                 Some(_) => explain_caller_limit((head, entry), limit, others, names),
             }
         }
-        _ => explain_without_limit(story),
+        _ => explain_without_limit(history),
     };
-    [describe_outcome(story, names), why, next]
+    [describe_outcome(history, names), reason, next]
 }
 
 fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
@@ -39,26 +39,30 @@ fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
     at.unwrap_or_default().to_zoned(zone.clone()).strftime(form).to_string()
 }
 
-fn describe_outcome(story: &RequestHistory, names: &Names<'_>) -> String {
-    let (first, came) = &story.tries[0];
-    let (head, last) = story.last();
-    let of = names.key.map_or_else(|| "without a valid API key".to_owned(), |key| format!("from key \"{key}\""));
+fn describe_outcome(history: &RequestHistory, names: &Names<'_>) -> String {
+    let (first, first_entry) = &history.tries[0];
+    let (head, last) = history.last();
+    let sender = names.key.map_or_else(|| "without a valid API key".to_owned(), |key| format!("from key \"{key}\""));
     let model = first.terms.model.as_ref().map(|model| format!(" to model \"{model}\"")).unwrap_or_default();
-    let wait = Some(story.wait_us()).filter(|us| *us > 0).map(|us| format!(" after waiting {} in the queue", span(us)));
+    let wait =
+        Some(history.wait_us()).filter(|us| *us > 0).map(|us| format!(" after waiting {} in the queue", span(us)));
     let end = match (last.facts.end, &head.refusal) {
-        (_, Some(refusal)) if story.tries.len() > 1 => format!("failed with status {}", refusal.status),
-        (_, Some(refusal)) => {
-            format!("was rejected with status {}{}", refusal.status, wait.unwrap_or_default())
+        (_, Some(rejection)) if history.tries.len() > 1 => format!("failed with status {}", rejection.status),
+        (_, Some(rejection)) => {
+            format!("was rejected with status {}{}", rejection.status, wait.unwrap_or_default())
         }
         (AttemptEnd::Called(call), _) if call.is_cut => format!("was interrupted after {}", span(call.took_us)),
         (AttemptEnd::Called(call), _) if call.http_status >= 400 => {
             format!("failed with an upstream error (status {})", call.http_status)
         }
-        (AttemptEnd::Called(_), _) => describe_success(story.tries.len(), wait),
+        (AttemptEnd::Called(_), _) => describe_success(history.tries.len(), wait),
         (AttemptEnd::Unreached, _) => "could not reach any provider".to_owned(),
         _ => format!("was canceled by the client{}", wait.unwrap_or_default()),
     };
-    format!("On {}, the request {of}{model} {end}.", time(came.arrival_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z"))
+    format!(
+        "On {}, the request {sender}{model} {end}.",
+        time(first_entry.arrival_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z")
+    )
 }
 
 /// Describes a successful request. Earlier attempts took time too, so only a first attempt counts as not delayed.
@@ -86,11 +90,13 @@ fn explain_rate_limit(limit: &ReachedLimit, used: u64, own_share: &str) -> Strin
     }
 }
 
-fn explain_model_limit(story: &RequestHistory, (head, entry): (&Head, &Entry), others: &Competitors) -> [String; 2] {
+fn explain_model_limit(history: &RequestHistory, (head, entry): (&Head, &Entry), others: &Competitors) -> [String; 2] {
     let first: u64 = others.went_first.iter().map(|share| share.requests).sum();
-    let own: u64 = others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
-    let own = if own > 0 { format!(" ({} from the same key)", format::number(own)) } else { String::new() };
-    let first = (first > 0).then(|| format!("{} ahead of it{own}", several(first, "request")));
+    let same_key: u64 =
+        others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
+    let same_key =
+        if same_key > 0 { format!(" ({} from the same key)", format::number(same_key)) } else { String::new() };
+    let first = (first > 0).then(|| format!("{} ahead of it{same_key}", several(first, "request")));
     let urgent = match head.terms.priority {
         0 => String::new(),
         priority => {
@@ -98,18 +104,18 @@ fn explain_model_limit(story: &RequestHistory, (head, entry): (&Head, &Entry), o
         }
     };
     match &head.refusal {
-        Some(refusal) if refusal.status == 400 => [
+        Some(rejection) if rejection.status == 400 => [
             format!(
                 "The request needed {}, which is more than the model's limits allow for a single request.",
                 size(entry)
             ),
             "Shorten the request, or ask an admin to raise the model's limits.".to_owned(),
         ],
-        Some(refusal) => [
+        Some(rejection) => [
             format!(
                 "The model was at capacity{}. The gateway returned: {}",
                 first.map(|first| format!(", with {first}")).unwrap_or_default(),
-                ensure_period(&refusal.sentence)
+                ensure_period(&rejection.sentence)
             ),
             format!(
                 "You did not reach any of your own limits, and the request was not charged. Try again later.{urgent}"
@@ -119,7 +125,7 @@ fn explain_model_limit(story: &RequestHistory, (head, entry): (&Head, &Entry), o
             format!("The model was at capacity{}.", first.map(|first| format!(", with {first}")).unwrap_or_default()),
             format!(
                 "You did not reach any of your own limits{}.{urgent}",
-                describe_charge(story).map(|cost| format!(", and {cost}")).unwrap_or_default()
+                describe_charge(history).map(|cost| format!(", and {cost}")).unwrap_or_default()
             ),
         ],
     }
@@ -131,11 +137,12 @@ fn explain_caller_limit(
     others: &Competitors,
     names: &Names<'_>,
 ) -> [String; 2] {
-    let stood = if let AttemptEnd::Refused(stood) = entry.facts.end { stood } else { RejectionDetails::default() };
+    let details =
+        if let AttemptEnd::Refused(details) = entry.facts.end { details } else { RejectionDetails::default() };
     let dimension = limit.dimension();
     let scope = limit.scope().filter(|scope| head.who.limit_owner(*scope).is_some());
     let name = names.owner.map(|name| format!(" \"{name}\"")).unwrap_or_default();
-    let (whose, ask) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
+    let (owner_label, contact) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
         (Some(ScopeKind::Key), _) => (format!("API key{name}"), "your team lead or an admin"),
         (Some(ScopeKind::User), _) => (format!("User{name}"), "your team lead or an admin"),
         (Some(_), _) => (format!("Team{name}"), "an admin"),
@@ -146,62 +153,67 @@ fn explain_caller_limit(
     let is_rate = !matches!(dimension, Dimension::Concurrent | Dimension::Quota(_));
     let shares = || others.held_by.iter().chain(others.went_first.iter().filter(|_| is_rate));
     let all = shares().map(|share| share.amount).fold(0, u64::saturating_add);
-    let own = shares().filter(|share| share.who == head.who).map(|share| share.amount).fold(0, u64::saturating_add);
+    let own_share =
+        shares().filter(|share| share.who == head.who).map(|share| share.amount).fold(0, u64::saturating_add);
     let is_shared = scope.is_some_and(|scope| scope.kind != ScopeKind::Key) && all > 0;
-    let own = if is_shared {
-        format!(" ({}% by this caller)", u128::from(own) * 100 / u128::from(all))
+    let own_share = if is_shared {
+        format!(" ({}% by this caller)", u128::from(own_share) * 100 / u128::from(all))
     } else {
         String::new()
     };
-    let is_too_large = head.refusal.as_ref().is_some_and(|refusal| refusal.status == 400);
-    let taken = match dimension {
+    let is_too_large = head.refusal.as_ref().is_some_and(|rejection| rejection.status == 400);
+    let usage_text = match dimension {
         _ if is_too_large => format!(
             "this request alone needed {}, which is more than the limit allows for a single request",
             size(entry)
         ),
         Dimension::Quota(kind) => {
-            let held = (stood.held > 0)
-                .then(|| format!(", {} was reserved for running requests", amount(dimension, stood.held)));
+            let reserved = (details.held > 0)
+                .then(|| format!(", {} was reserved for running requests", amount(dimension, details.held)));
             let needed = entry.facts.size.map_or(0, |size| {
                 kind.units(Spend { cost_nano_usd: size.least_nano_usd, ..Spend::tokens(size.least_tokens) })
             });
-            let used = amount(dimension, stood.used);
+            let used = amount(dimension, details.used);
             let needed = amount(dimension, needed);
-            format!("{used} had already been used{own}{}, and this request needed {needed}", held.unwrap_or_default())
+            format!(
+                "{used} had already been used{own_share}{}, and this request needed {needed}",
+                reserved.unwrap_or_default()
+            )
         }
-        Dimension::Concurrent => format!("that many were already running{own}"),
-        _ => explain_rate_limit(limit, all, &own),
+        Dimension::Concurrent => format!("that many were already running{own_share}"),
+        _ => explain_rate_limit(limit, all, &own_share),
     };
     let again = match dimension {
         _ if is_too_large => "Shorten the request".to_owned(),
-        Dimension::Quota(kind) if kind.is_total() && stood.held == 0 => "This limit does not reset".to_owned(),
-        Dimension::Quota(_) if stood.retry_ms > 1_000 => {
+        Dimension::Quota(kind) if kind.is_total() && details.held == 0 => "This limit does not reset".to_owned(),
+        Dimension::Quota(_) if details.retry_ms > 1_000 => {
             // Windows start on a whole minute, so round to the nearest minute.
-            let anew_us =
-                entry.decided_us().saturating_add(stood.retry_ms.saturating_mul(1_000)).saturating_add(30_000_000);
-            format!("The limit resets on {}", time(anew_us, names.zone, "%Y-%m-%d at %H:%M %Z"))
+            let resets_at_us =
+                entry.decided_us().saturating_add(details.retry_ms.saturating_mul(1_000)).saturating_add(30_000_000);
+            format!("The limit resets on {}", time(resets_at_us, names.zone, "%Y-%m-%d at %H:%M %Z"))
         }
         Dimension::Quota(_) | Dimension::Concurrent => {
             "Capacity becomes available when a running request completes".to_owned()
         }
-        _ => format!("Capacity was available again {} later", span(stood.retry_ms.max(1).saturating_mul(1_000))),
+        _ => format!("Capacity was available again {} later", span(details.retry_ms.max(1).saturating_mul(1_000))),
     };
     [
-        format!("{whose} has a limit of {}. At that time, {taken}.", format::limit(limit)),
-        format!("{again}. To raise the limit, ask {ask}."),
+        format!("{owner_label} has a limit of {}. At that time, {usage_text}.", format::limit(limit)),
+        format!("{again}. To raise the limit, ask {contact}."),
     ]
 }
 
-fn explain_without_limit(story: &RequestHistory) -> [String; 2] {
-    let (head, _) = story.last();
-    let tried: Vec<String> = story.tries.iter().filter_map(describe_attempt).collect();
-    let cost = describe_charge(story).unwrap_or_else(|| "the request was not charged".to_owned());
+fn explain_without_limit(history: &RequestHistory) -> [String; 2] {
+    let (head, _) = history.last();
+    let attempts: Vec<String> = history.tries.iter().filter_map(describe_attempt).collect();
+    let cost = describe_charge(history).unwrap_or_else(|| "the request was not charged".to_owned());
     let limits =
-        if story.wait_us() > 0 { "The request had to wait for capacity" } else { "No limit delayed the request" };
-    let calls = if tried.is_empty() { String::new() } else { format!(" {}.", capitalize(&tried.join("; then "))) };
+        if history.wait_us() > 0 { "The request had to wait for capacity" } else { "No limit delayed the request" };
+    let calls =
+        if attempts.is_empty() { String::new() } else { format!(" {}.", capitalize(&attempts.join("; then "))) };
     match &head.refusal {
-        Some(refusal) => {
-            let next = if refusal.status < 500 && refusal.status != 429 {
+        Some(rejection) => {
+            let next = if rejection.status < 500 && rejection.status != 429 {
                 "Retrying will not help until the cause is fixed"
             } else {
                 "Try again later"
@@ -209,8 +221,8 @@ fn explain_without_limit(story: &RequestHistory) -> [String; 2] {
             [
                 format!(
                     "The error was not caused by a limit. The gateway returned `{}`: {}{calls}",
-                    refusal.reason,
-                    ensure_period(&refusal.sentence)
+                    rejection.reason,
+                    ensure_period(&rejection.sentence)
                 ),
                 format!("{}. {next}.", capitalize(&cost)),
             ]
@@ -238,8 +250,8 @@ fn describe_attempt((head, entry): &(Head, Entry)) -> Option<String> {
 }
 
 /// Describes the total charge for all of a request's attempts, if there was any.
-fn describe_charge(story: &RequestHistory) -> Option<String> {
-    let calls = story.tries.iter().filter_map(|(_, entry)| {
+fn describe_charge(history: &RequestHistory) -> Option<String> {
+    let calls = history.tries.iter().filter_map(|(_, entry)| {
         if let AttemptEnd::Called(call) = entry.facts.end { Some(call.charged) } else { None }
     });
     let add = |(tokens, cost): (u64, u64), used: Amounts| {

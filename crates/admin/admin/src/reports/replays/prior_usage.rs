@@ -22,8 +22,8 @@ pub(super) struct PriorUsageCache<'a> {
 }
 
 impl<'a> PriorUsageCache<'a> {
-    pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, begins_us: u64) -> Self {
-        Self { identity, quotas, begins_us, known: HashMap::new() }
+    pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, start_us: u64) -> Self {
+        Self { identity, quotas, begins_us: start_us, known: HashMap::new() }
     }
 
     /// Returns the earlier usage of the quotas of a key, user or team, or of one of its model groups.
@@ -34,20 +34,20 @@ impl<'a> PriorUsageCache<'a> {
         group: Option<&ModelQuotas>,
     ) -> Result<Vec<PriorUsage>, AdminError> {
         let mut all = Vec::new();
-        let begins_us = self.begins_us;
+        let start_us = self.begins_us;
         let calendar = &self.quotas.calendar;
         for (kind, _) in limits.quotas.iter().filter(|(_, limit)| !limit.soft) {
-            let window = window_at(calendar, limits.clock, kind, begins_us);
+            let window = window_at(calendar, limits.clock, kind, start_us);
             let open =
                 self.quotas.usage(limits.scope).into_iter().find(|used| (used.kind, used.window) == (kind, window));
             let used = match open {
                 // Prefer the ledger, which accounts for refunds and for the time at which the quota started counting.
-                Some(open) => open.used.saturating_sub(self.sum(owner, group, kind, begins_us, u64::MAX).await?),
+                Some(open) => open.used.saturating_sub(self.sum(owner, group, kind, start_us, u64::MAX).await?),
                 // A lifetime quota would only count from the moment at which it is set.
                 None if kind.is_total() => 0,
                 None => {
-                    let from_us = window_start_us(calendar, limits.clock, kind, begins_us);
-                    self.sum(owner, group, kind, from_us, begins_us).await?
+                    let from_us = window_start_us(calendar, limits.clock, kind, start_us);
+                    self.sum(owner, group, kind, from_us, start_us).await?
                 }
             };
             all.extend((used > 0).then_some(PriorUsage { limits: *limits, kind, window, used }));
@@ -63,11 +63,11 @@ impl<'a> PriorUsageCache<'a> {
         from_us: u64,
         to_us: u64,
     ) -> Result<u64, AdminError> {
-        let place = (owner.kind, from_us, to_us);
-        if !self.known.contains_key(&place) {
-            self.known.insert(place, self.read(place).await?);
+        let cache_key = (owner.kind, from_us, to_us);
+        if !self.known.contains_key(&cache_key) {
+            self.known.insert(cache_key, self.read(cache_key).await?);
         }
-        let sums = self.known[&place].get(&hex::encode(owner.id)).into_iter().flatten();
+        let sums = self.known[&cache_key].get(&hex::encode(owner.id)).into_iter().flatten();
         let counted = sums.filter(|(model, _)| group.is_none_or(|group| group.patterns().allows(model)));
         Ok(counted.map(|(_, sum)| quota_amount(kind, sum)).fold(0, u64::saturating_add))
     }

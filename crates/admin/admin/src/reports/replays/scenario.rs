@@ -51,8 +51,8 @@ impl CurrentLimits {
     pub(super) fn capture(app: &App, quotas: &QuotaLedger) -> Self {
         let (pools, rules) = quotas.leader.with_state(|state| (state.pools(state.stamp()), state.time_rules().clone()));
         let pools = pools.into_iter().map(|pool| {
-            let own = base_limits(&rules, &pool.name, pool.limits);
-            (pool.name, [own, pool.provider.limits])
+            let base = base_limits(&rules, &pool.name, pool.limits);
+            (pool.name, [base, pool.provider.limits])
         });
         let models = app.pools.all();
         let targets = models.iter().map(|pool| {
@@ -61,7 +61,7 @@ impl CurrentLimits {
         });
         let mut all = rules.rules().to_vec();
         for rule in &mut all {
-            rule.sets.retain(|(of, value)| rules.manual_override(of, value.kind()) != Some(true));
+            rule.sets.retain(|(subject, value)| rules.manual_override(subject, value.kind()) != Some(true));
         }
         let options = Options::from_config(&app.pools.served_config().served);
         let has_limits = options.enabled;
@@ -81,7 +81,7 @@ impl CurrentLimits {
 
     /// Returns a pool's own limits, or `None` if the pool does not exist.
     pub(crate) fn own_limits(&self, scenario: &Scenario, label: &str) -> Option<PoolLimits> {
-        scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[own, _]| *own))
+        scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[base, _]| *base))
     }
 
     /// Returns the number of targets that a model has.
@@ -114,10 +114,10 @@ impl CurrentLimits {
     }
 
     pub(super) fn setup(&self, scenario: &Scenario, step_us: u64) -> Setup {
-        let stay = self.rules.iter().filter(|rule| !scenario.rules.contains_key(&rule.name));
-        let rules = stay.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
+        let unchanged = self.rules.iter().filter(|rule| !scenario.rules.contains_key(&rule.name));
+        let rules = unchanged.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
             let mut rule = rule.clone();
-            rule.sets.retain(|(of, value)| !scenario.kept.contains(&(of.clone(), value.kind())));
+            rule.sets.retain(|(subject, value)| !scenario.kept.contains(&(subject.clone(), value.kind())));
             parse_hours(&rule.text).map(|hours| (rule, hours))
         });
         let Options { policy, queue_depth, calendar, .. } = &self.options;
@@ -134,8 +134,8 @@ impl CurrentLimits {
 
 impl Scenario {
     /// Returns a tenant with this scenario's changes applied.
-    pub(crate) fn tenant<'a>(&'a self, today: &'a Tenant) -> Cow<'a, Tenant> {
-        let tenant = self.tenants.get(&today.scope).unwrap_or(today);
+    pub(crate) fn tenant<'a>(&'a self, current: &'a Tenant) -> Cow<'a, Tenant> {
+        let tenant = self.tenants.get(&current.scope).unwrap_or(current);
         match tenant.profile.as_ref().and_then(|name| self.profiles.get(name)) {
             Some(change) => Cow::Owned(Tenant { limits: change.apply_to(tenant.limits), ..tenant.clone() }),
             None => Cow::Borrowed(tenant),
@@ -149,8 +149,9 @@ fn per_min(limit: BucketLimit) -> u64 {
 
 /// Returns the lower value of each limit.
 fn min_limits(one: PoolLimits, other: PoolLimits) -> PoolLimits {
-    let lower =
-        |at: usize| [one, other].into_iter().filter_map(|of| of.rates()[at]).min_by_key(|limit| per_min(*limit));
+    let lower = |at: usize| {
+        [one, other].into_iter().filter_map(|limits| limits.rates()[at]).min_by_key(|limit| per_min(*limit))
+    };
     let concurrent = one.concurrent.into_iter().chain(other.concurrent).min();
     PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(lower)) }
 }
@@ -183,17 +184,17 @@ mod tests {
 
     #[test]
     fn target_limits_are_summed() {
-        let of = |per_sec: u64, concurrent| PoolLimits {
+        let pool_limits = |per_sec: u64, concurrent| PoolLimits {
             tokens: (per_sec > 0).then(|| BucketLimit { rate: Rate::per_sec(per_sec), burst: per_sec }),
             concurrent,
             ..PoolLimits::default()
         };
         let shown = |limits: PoolLimits| (limits.tokens.map(|limit| (per_min(limit), limit.burst)), limits.concurrent);
-        assert_eq!(shown(sum(of(10, Some(2)), of(20, None))), (Some((1_800, 30)), None));
+        assert_eq!(shown(sum(pool_limits(10, Some(2)), pool_limits(20, None))), (Some((1_800, 30)), None));
         assert_eq!(
-            shown(min_limits(of(0, Some(8)), sum(of(10, Some(2)), of(20, Some(3))))),
+            shown(min_limits(pool_limits(0, Some(8)), sum(pool_limits(10, Some(2)), pool_limits(20, Some(3))))),
             (Some((1_800, 30)), Some(5))
         );
-        assert_eq!(shown(scale_limits(of(10, Some(6)), 133)), (Some((798, 13)), Some(8)));
+        assert_eq!(shown(scale_limits(pool_limits(10, Some(6)), 133)), (Some((798, 13)), Some(8)));
     }
 }

@@ -111,7 +111,7 @@ impl RuleFields {
             (None, _) => {}
             (Some(allow), RuleScope::Cluster) => rule.allow = allow,
             (Some(allow), _) if allow.is_empty() => _ = rule.allow_for.remove(&self.scope),
-            (Some(allow), of) => _ = rule.allow_for.insert(of.clone(), allow),
+            (Some(allow), scope) => _ = rule.allow_for.insert(scope.clone(), allow),
         }
         rule.finds = self.merge_detector(rule.finds)?;
         let is_filter = rule.finds.service().is_some();
@@ -126,9 +126,9 @@ impl RuleFields {
     }
 
     fn merge_detector(self, before: Detector) -> Result<Detector, AdminError> {
-        let own = [("pattern", self.pattern.is_some()), ("words", self.words.is_some())];
-        let own = own.into_iter().filter(|(_, is_there)| *is_there).map(|(kind, _)| kind);
-        let named: Vec<&str> = own.chain(self.filter.kinds()).collect();
+        let local_kinds = [("pattern", self.pattern.is_some()), ("words", self.words.is_some())];
+        let local_kinds = local_kinds.into_iter().filter(|(_, is_given)| *is_given).map(|(kind, _)| kind);
+        let named: Vec<&str> = local_kinds.chain(self.filter.kinds()).collect();
         if let [_, second, ..] = named[..] {
             return Err(AdminError::invalid(
                 second,
@@ -139,7 +139,7 @@ impl RuleFields {
             ));
         }
         let longest = self.longest.and_then(|longest| usize::try_from(longest).ok());
-        let finds = self.filter.apply_to(match (self.pattern, self.words, before) {
+        let detector = self.filter.apply_to(match (self.pattern, self.words, before) {
             (Some(pattern), ..) => Detector::Pattern { pattern, longest: longest.unwrap_or(DEFAULT_MATCH_BYTES) },
             (_, Some(words), _) => Detector::Words { words: trim_and_dedup(words) },
             (.., Detector::Pattern { pattern, longest: before }) => {
@@ -147,10 +147,10 @@ impl RuleFields {
             }
             (.., before) => before,
         })?;
-        if longest.is_some() && !matches!(finds, Detector::Pattern { .. }) {
+        if longest.is_some() && !matches!(detector, Detector::Pattern { .. }) {
             return Err(AdminError::invalid("longest", "applies only to guardrails that have a `pattern`"));
         }
-        Ok(finds)
+        Ok(detector)
     }
 }
 
@@ -177,14 +177,14 @@ fn matches_same_content(one: &Rule, other: &Rule) -> bool {
 /// possible match.
 fn build(name: &str, rule: &mut Rule) -> Result<(), AdminError> {
     let modes = BTreeMap::from([(RuleScope::Cluster, Mode::Redact)]);
-    let looking = Rule { modes, looks_at: ScanTarget::Both, ..rule.clone() };
-    let rules = RuleSet { rules: [(name.to_owned(), looking)].into(), ..RuleSet::default() };
+    let trial_rule = Rule { modes, looks_at: ScanTarget::Both, ..rule.clone() };
+    let rules = RuleSet { rules: [(name.to_owned(), trial_rule)].into(), ..RuleSet::default() };
     let bad = |bad: firewall::rules::BadRule| AdminError::from(bad);
     rules.check().map_err(bad)?;
     let scanner = Scanner::new(&rules).map_err(bad)?;
     if let Detector::Pattern { longest, .. } = &mut rule.finds {
-        let whose = firewall::rules::RuleSubject::default();
-        *longest = scanner.max_match_len(&scanner.modes(whose, Direction::Request));
+        let subject = firewall::rules::RuleSubject::default();
+        *longest = scanner.max_match_len(&scanner.modes(subject, Direction::Request));
     }
     Ok(())
 }

@@ -37,16 +37,16 @@ pub(in super::super) async fn test_text(
 ) -> Outcome<GuardrailTest> {
     let TestGuardrailsRequest { text, r#as, rules } = input.large_body(BODY_MAX).await?;
     let caller = resolve_caller(&admin, r#as).await?;
-    let mut tried = Vec::new();
+    let mut trial_rules = Vec::new();
     for TrialGuardrail { name, rule } in rules {
         let name = name.ok_or_else(|| AdminError::invalid("name", "Every entry in `rules` must have a `name`."))?;
-        tried.push((name, RuleFields::parse(rule, RuleScope::Cluster)?));
+        trial_rules.push((name, RuleFields::parse(rule, RuleScope::Cluster)?));
     }
     let rules = admin.settings.rules.state().await.rules;
     // The only external guardrail that is called is the one that runs next to the gateway, with its stored settings. A
     // rule that is only being tested cannot direct the text to an address.
     let mut names = BTreeMap::new();
-    for (name, rule) in rules.rules.iter().filter(|(name, _)| tried.iter().all(|(other, _)| other != *name)) {
+    for (name, rule) in rules.rules.iter().filter(|(name, _)| trial_rules.iter().all(|(other, _)| other != *name)) {
         if let Detector::Names(service) = &rule.finds {
             names.extend(
                 admin.app.firewall_services.find_names(service, &text).await.map(|found| (name.clone(), found)),
@@ -55,7 +55,7 @@ pub(in super::super) async fn test_text(
     }
     let found = tokio::task::spawn_blocking(move || {
         let mut rules = rules;
-        for (name, given) in tried {
+        for (name, given) in trial_rules {
             given.apply_to(&name, &mut rules)?;
         }
         find(&rules, &caller, &text, &names)
@@ -113,10 +113,10 @@ fn find(
         rule.looks_at = ScanTarget::Both;
     }
     let scanner = Scanner::new(&RuleSet { rules: all, ..RuleSet::default() }).map_err(bad)?;
-    let looks = scanner.modes(subject, Direction::Request);
-    let mut found = scanner.find(&looks, text, "");
+    let rule_modes = scanner.modes(subject, Direction::Request);
+    let mut found = scanner.find(&rule_modes, text, "");
     let mut kinds = BTreeMap::new();
-    for (rule, name, _) in scanner.rules().filter(|(rule, ..)| looks[usize::from(*rule)] != Mode::Disabled) {
+    for (rule, name, _) in scanner.rules().filter(|(rule, ..)| rule_modes[usize::from(*rule)] != Mode::Disabled) {
         for one in names
             .get(&**name)
             .into_iter()
@@ -133,12 +133,12 @@ fn find(
         let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count() as u64);
         GuardrailMatch { rule: scanner.name(found.rule).to_string(), mode: mode(found).as_str().to_owned(), begin, end }
     };
-    let refused_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));
+    let rejected_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));
     let redacted: Vec<RuleMatch> = found.iter().filter(|found| mode(found) == Mode::Redact).cloned().collect();
     let mut after = String::new();
     let mut at = 0;
     let mut placeholders = Placeholders::new([0; 32]);
-    for (place, rule) in merge_overlaps(&redacted, &looks) {
+    for (place, rule) in merge_overlaps(&redacted, &rule_modes) {
         after.push_str(&text[at..place.start]);
         after.push_str(placeholders.redact(
             kinds.get(&(rule, place.start)).unwrap_or(&scanner.name(rule)),
@@ -151,7 +151,7 @@ fn find(
     Ok(GuardrailTest {
         found: found.iter().map(place).collect(),
         text: after,
-        refused_by: refused_by.map(ToString::to_string),
+        refused_by: rejected_by.map(ToString::to_string),
         not_asked: untested,
     })
 }

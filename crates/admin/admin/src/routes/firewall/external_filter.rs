@@ -131,13 +131,15 @@ impl FilterFields {
 
 impl Settings {
     fn apply_to(self, kind: &str, service: &mut Service) -> Result<(), AdminError> {
-        let only = [
+        let kind_specific = [
             ("new_characters_max", self.new_characters_max.is_some(), "names"),
             ("beyond", self.beyond.is_some(), "names"),
             ("guardrail_version", self.guardrail_version.is_some(), "bedrock_guardrail"),
         ];
-        if let Some((field, _, of)) = only.into_iter().find(|(_, is_given, of)| *is_given && *of != kind) {
-            return Err(AdminError::invalid(field, format!("applies only to guardrails of the type `{of}`")));
+        if let Some((field, _, field_kind)) =
+            kind_specific.into_iter().find(|(_, is_given, field_kind)| *is_given && *field_kind != kind)
+        {
+            return Err(AdminError::invalid(field, format!("applies only to guardrails of the type `{field_kind}`")));
         }
         let text =
             |given: Option<String>, before: &mut String| *before = given.unwrap_or_else(|| std::mem::take(before));

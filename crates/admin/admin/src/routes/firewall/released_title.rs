@@ -28,8 +28,8 @@ const BUILT_IN: [(&str, &str); 21] = [
 ];
 
 /// Returns the released title of a rule, or `None` if it equals the rule's description.
-pub(super) fn released_title(name: &str, finds: &Detector, url: &str) -> Option<String> {
-    Some(match finds {
+pub(super) fn released_title(name: &str, detector: &Detector, url: &str) -> Option<String> {
+    Some(match detector {
         Detector::BuiltIn => BUILT_IN.iter().find(|(rule, _)| *rule == name)?.1.to_owned(),
         Detector::Pattern { .. } => "a pattern".to_owned(),
         Detector::Guardrail(_) => format!("guardrail at {url}"),

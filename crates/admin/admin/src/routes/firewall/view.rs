@@ -27,11 +27,11 @@ pub(super) async fn list(admin: &Admin, state: &FirewallState, is_selected: impl
     let names = if scopes.is_empty() { BTreeMap::new() } else { admin.identity.names(&scopes).await };
     let mut guardrails = Vec::new();
     for (name, rule) in rules {
-        let reads = match &rule.finds {
+        let detection_model = match &rule.finds {
             Detector::Names(service) => name_detection_model(admin, service).await.map_or(Patch::Clear, Patch::Set),
             _ => Patch::Keep,
         };
-        guardrails.push(rule_view(name, rule, reads, &names));
+        guardrails.push(rule_view(name, rule, detection_model, &names));
     }
     GuardrailList {
         version: state.version,
@@ -55,7 +55,12 @@ async fn name_detection_model(admin: &Admin, service: &Service) -> Option<NameDe
     })
 }
 
-fn rule_view(name: &str, rule: &Rule, reads: Patch<NameDetectionModel>, names: &BTreeMap<Scope, String>) -> Guardrail {
+fn rule_view(
+    name: &str,
+    rule: &Rule,
+    detection_model: Patch<NameDetectionModel>,
+    names: &BTreeMap<Scope, String>,
+) -> Guardrail {
     let cluster_mode = rule.modes.get(&RuleScope::Cluster).copied().unwrap_or_default();
     let overrides = rule.modes.iter().filter(|(scope, _)| **scope != RuleScope::Cluster);
     let mode_view = |(scope, mode): (&RuleScope, &Mode)| GuardrailMode {
@@ -84,7 +89,7 @@ fn rule_view(name: &str, rule: &Rule, reads: Patch<NameDetectionModel>, names: &
         pattern: if let Detector::Pattern { pattern, .. } = &rule.finds { Some(pattern.clone()) } else { None },
         words: if let Detector::Words { words } = &rule.finds { Some(words.len() as u64) } else { None },
         service: rule.finds.service().map(service_view),
-        reads,
+        reads: detection_model,
     }
 }
 

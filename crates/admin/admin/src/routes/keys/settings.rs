@@ -15,7 +15,7 @@ use store::identity::{Delegation, Key, KeyChange, NewKey, OwnerRef, RouteGroup, 
 /// Returns the change that the settings request. `current` is `None` for a new key.
 pub(in crate::routes) async fn parse_settings(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     current: Option<&Key>,
     settings: KeySettings,
 ) -> Result<KeyChange, AdminError> {
@@ -47,7 +47,7 @@ pub(in crate::routes) async fn parse_settings(
         tag: tag.into_value_or_empty(),
         expires_at: expiry_time(expires_in_s)?.into_change(),
         user: match user.into_text_change() {
-            Some(Some(user)) => Some(Some(user_id(admin, who, &user).await?)),
+            Some(Some(user)) => Some(Some(user_id(admin, principal, &user).await?)),
             other => other.map(|_| None),
         },
         team: match team.into_text_change() {
@@ -63,7 +63,7 @@ pub(in crate::routes) async fn parse_settings(
         delegation: None,
         version: None,
     };
-    authorize(admin, who, current, &change).await?;
+    authorize(admin, principal, current, &change).await?;
     if let Some(day) = expires_on {
         let day = parse_day("expires_on", &day)?;
         let team = change.team.unwrap_or(current.and_then(|key| key.caller.team));
@@ -76,26 +76,26 @@ pub(in crate::routes) async fn parse_settings(
 /// Checks that the caller can grant the requested team and scopes, and that all nodes support the settings.
 async fn authorize(
     admin: &Admin,
-    who: &AdminPrincipal,
+    principal: &AdminPrincipal,
     current: Option<&Key>,
     change: &KeyChange,
 ) -> Result<(), AdminError> {
     if let Some(team @ Some(_)) = change.team {
-        who.require_view(team)?;
+        principal.require_view(team)?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Admin)) {
         let role = match change.user.unwrap_or(current.and_then(|key| key.caller.user)) {
             Some(user) => Some(admin.identity.owner(ScopeKind::User, &OwnerRef::Id(user)).await?.role),
             None => None,
         };
-        who.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
+        principal.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
     if change.people_by.as_ref().is_some_and(|source| !source.is_empty()) {
         admin.require_upgrade("keys that identify end users")?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Own)) {
         if !current.is_some_and(|key| key.caller.scopes.allows(RouteGroup::Own)) {
-            who.authorize(Action::GrantScope(RouteGroup::Own, None))?;
+            principal.authorize(Action::GrantScope(RouteGroup::Own, None))?;
         }
         admin.require_upgrade("keys with the scope `own`")?;
     }

@@ -16,7 +16,7 @@ const POLLS_MAX: u32 = 50;
 
 /// Starts each quota of a new key at the highest usage among the user's revoked keys with the same profile. Each of those keys started at
 /// the usage of its predecessors, so the highest value is the total.
-pub(super) async fn carry_over(admin: &Admin, who: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
+pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
     let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
         return Ok(());
@@ -34,10 +34,10 @@ pub(super) async fn carry_over(admin: &Admin, who: &AdminPrincipal, key: &Key) -
     if adjustments.is_empty() {
         return Ok(());
     }
-    admin.quotas.adjust_all(&adjustments, &who.actor.to_string()).await?;
+    admin.quotas.adjust_all(&adjustments, &principal.actor.to_string()).await?;
     for (_, kind, delta) in adjustments {
         let event = ExternalChange {
-            actor: who.actor.clone(),
+            actor: principal.actor.clone(),
             action: "quota.adjust".to_owned(),
             target_kind: "quota",
             target_name: store::format::scope(scope),

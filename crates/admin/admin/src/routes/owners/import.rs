@@ -19,14 +19,14 @@ const BODY_MAX: usize = 8 << 20;
 
 pub(in crate::routes) async fn import_users(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<ImportUsersRequest>,
 ) -> Outcome<UserImport> {
     let ImportUsersRequest { users: rows, dry_run } = input.large_body(BODY_MAX).await?;
     let mut users = Vec::new();
     let mut errors = BTreeMap::new();
     for (index, row) in rows.into_iter().enumerate() {
-        match parse_user(&admin, &who, row).await {
+        match parse_user(&admin, &principal, row).await {
             Ok(user) => users.push((index, user)),
             Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
                 errors.insert(index, error.to_string());
@@ -36,7 +36,7 @@ pub(in crate::routes) async fn import_users(
     }
     let count = users.len() as u64;
     let should_apply = errors.is_empty() && !dry_run;
-    let store_errors = admin.identity.create_users(users, should_apply, &who.actor).await?;
+    let store_errors = admin.identity.create_users(users, should_apply, &principal.actor).await?;
     errors.extend(store_errors.into_iter().map(|(index, error)| (index, AdminError::from(error).to_string())));
     Ok(Reply::ok(&UserImport {
         made: if should_apply && errors.is_empty() { count } else { 0 },
@@ -44,7 +44,11 @@ pub(in crate::routes) async fn import_users(
     }))
 }
 
-async fn parse_user(admin: &Admin, who: &AdminPrincipal, row: Row<CreateUserRequest>) -> Result<NewOwner, AdminError> {
+async fn parse_user(
+    admin: &Admin,
+    principal: &AdminPrincipal,
+    row: Row<CreateUserRequest>,
+) -> Result<NewOwner, AdminError> {
     let CreateUserRequest { name, settings } = parse_row(row)?;
-    new_owner(admin, who, ScopeKind::User, name, parse_user_settings(admin, settings).await?)
+    new_owner(admin, principal, ScopeKind::User, name, parse_user_settings(admin, settings).await?)
 }

@@ -16,21 +16,21 @@ use store::identity::{Key, ListPage, PAGE_SIZE};
 /// but which stay valid.
 pub(in crate::routes) async fn list_keys(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<UserKeys> {
-    let user = find_visible(&admin, &who, ScopeKind::User, &reference).await?;
-    let own = ListPage { user: Some(user.scope.id), team: who.team()?, ..ListPage::default() };
-    let stop = collect_keys(&admin, own, |_| true).await?;
-    let mut stay = Vec::new();
+    let user = find_visible(&admin, &principal, ScopeKind::User, &reference).await?;
+    let own_page = ListPage { user: Some(user.scope.id), team: principal.team()?, ..ListPage::default() };
+    let stop = collect_keys(&admin, own_page, |_| true).await?;
+    let mut kept = Vec::new();
     for (team, _) in admin.identity.user_teams(user.scope.id).await? {
-        if who.require_view(Some(team)).is_ok() {
+        if principal.require_view(Some(team)).is_ok() {
             let team_keys = ListPage { team: Some(team), ..ListPage::default() };
-            stay.extend(collect_keys(&admin, team_keys, |key| key.caller.user.is_none()).await?);
+            kept.extend(collect_keys(&admin, team_keys, |key| key.caller.user.is_none()).await?);
         }
     }
-    Ok(Reply::ok(&UserKeys { user: user.name, stop, stay }))
+    Ok(Reply::ok(&UserKeys { user: user.name, stop, stay: kept }))
 }
 
 async fn collect_keys(
@@ -57,22 +57,22 @@ async fn collect_keys(
 /// Deletes a user if necessary, and erases the user's names from the database.
 pub(in crate::routes) async fn erase(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
     let user = find(&admin, ScopeKind::User, &reference).await?;
     let id = hex::encode(user.scope.id);
-    remove_owner(&admin, &who, ScopeKind::User, &id).await?;
-    admin.identity.anonymize_user(&user, &who.actor).await?;
-    Ok(Reply::ok(&user_view(&find_visible(&admin, &who, ScopeKind::User, &id).await?)))
+    remove_owner(&admin, &principal, ScopeKind::User, &id).await?;
+    admin.identity.anonymize_user(&user, &principal.actor).await?;
+    Ok(Reply::ok(&user_view(&find_visible(&admin, &principal, ScopeKind::User, &id).await?)))
 }
 
 /// Removes a user's link to an identity provider account, and revokes the user's sign-ins and tokens. The next sign-in with the user's
 /// verified email address creates a new link.
 pub(in crate::routes) async fn unlink(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
@@ -83,6 +83,6 @@ pub(in crate::routes) async fn unlink(
         admin.keys.revoke(keys, None).await?;
         admin.identity.drop_revoked();
     }
-    admin.identity.unlink_user(&user, &who.actor).await?;
-    Ok(Reply::ok(&user_view(&find_visible(&admin, &who, ScopeKind::User, &hex::encode(user.scope.id)).await?)))
+    admin.identity.unlink_user(&user, &principal.actor).await?;
+    Ok(Reply::ok(&user_view(&find_visible(&admin, &principal, ScopeKind::User, &hex::encode(user.scope.id)).await?)))
 }

@@ -38,16 +38,16 @@ const DISPLAY_CHARS_MAX: usize = 24;
 
 pub(in crate::routes) async fn sync(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<SyncRequest>,
 ) -> Outcome<SyncResult> {
     let SyncRequest { from, teams, users, keys, suspend_missing, dry_run } = input.large_body(BODY_MAX).await?;
     if !keys.is_empty() {
-        who.require_root("Only a root_admin can import API keys.")?;
+        principal.require_root("Only a root_admin can import API keys.")?;
     }
     let mut sync = SyncPlanner {
         admin: &admin,
-        who: &who,
+        who: &principal,
         from: from.unwrap_or_default(),
         steps: Vec::new(),
         taken: Vec::new(),
@@ -57,14 +57,14 @@ pub(in crate::routes) async fn sync(
     sync.owners(ScopeKind::Team, teams, suspend_missing).await?;
     sync.owners(ScopeKind::User, users, suspend_missing).await?;
     let missing_keys = sync.keys(keys).await?;
-    let SyncPlanner { mut steps, taken, .. } = sync;
+    let SyncPlanner { mut steps, taken: queued_changes, .. } = sync;
     let has_errors = steps.iter().any(|step| step.why.is_some() && step.did == "refuse");
     let should_apply = !dry_run && !has_errors;
-    let (places, taken): (Vec<usize>, Vec<ImportEntry>) = taken.into_iter().unzip();
-    let refused = admin.identity.import(&taken, should_apply, &who.actor).await?;
-    let is_done = should_apply && refused.is_empty();
-    for (at, error) in refused {
-        let step = &mut steps[places[at]];
+    let (step_indexes, queued_changes): (Vec<usize>, Vec<ImportEntry>) = queued_changes.into_iter().unzip();
+    let rejected = admin.identity.import(&queued_changes, should_apply, &principal.actor).await?;
+    let is_done = should_apply && rejected.is_empty();
+    for (at, error) in rejected {
+        let step = &mut steps[step_indexes[at]];
         (step.did, step.why) = ("refuse", Some(AdminError::from(error).to_string()));
     }
     let count = |action: &str| steps.iter().filter(|step| step.did == action).count() as u64;
@@ -98,8 +98,8 @@ struct RowOutcome {
 
 impl RowOutcome {
     /// Returns a row that the import leaves out, with the reason.
-    fn skipped(kind: &'static str, at: usize, name: String, why: &str) -> Self {
-        Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(why.to_owned()) }
+    fn skipped(kind: &'static str, at: usize, name: String, reason: &str) -> Self {
+        Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(reason.to_owned()) }
     }
 
     fn view(&self) -> SyncStep {
@@ -147,24 +147,26 @@ impl SyncPlanner<'_> {
         let origins: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.source.as_ref()?.origin.as_str(), owner))).collect();
         let names: HashMap<&str, &Owner> = known.iter().map(|owner| (owner.name.as_str(), owner)).collect();
-        let mails: HashMap<&str, &Owner> =
+        let by_email: HashMap<&str, &Owner> =
             known.iter().filter_map(|owner| Some((owner.email.as_deref()?, owner))).collect();
         let removed = self.admin.identity.removed_origins(kind).await?;
-        let mut met = HashSet::new();
+        let mut seen = HashSet::new();
         for (at, row) in rows.into_iter().enumerate() {
             let row = self.row(row.fields);
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
             let name = text("name").to_owned();
             let email = text("email").to_lowercase();
             let by_origin = row.origin.as_deref().and_then(|origin| origins.get(origin));
-            let found = by_origin.or_else(|| mails.get(email.as_str())).or_else(|| names.get(name.as_str())).copied();
+            let found =
+                by_origin.or_else(|| by_email.get(email.as_str())).or_else(|| names.get(name.as_str())).copied();
             let is_removed = |origin: &&str| removed.contains(&hashed_origin(origin));
             // An admin can create the user again, with the same address.
-            let is_recreated = by_origin.is_some() || mails.contains_key(email.as_str());
-            if let Some((_, there)) = row.origin.as_deref().filter(is_removed).and_then(|origin| origin.split_once(':'))
+            let is_recreated = by_origin.is_some() || by_email.contains_key(email.as_str());
+            if let Some((_, source_id)) =
+                row.origin.as_deref().filter(is_removed).and_then(|origin| origin.split_once(':'))
                 && !is_recreated
             {
-                self.removed.insert((kind, there.to_owned()));
+                self.removed.insert((kind, source_id.to_owned()));
                 self.steps.push(RowOutcome::skipped(
                     store::format::kind(kind),
                     at,
@@ -174,11 +176,11 @@ impl SyncPlanner<'_> {
                 continue;
             }
             let id = found.map_or_else(new_id, |owner| Ok(owner.scope.id))?;
-            if let Some(there) = row.origin.as_deref().and_then(|origin| origin.split_once(':')) {
-                self.ids.insert((kind, there.1.to_owned()), id);
+            if let Some(source_id) = row.origin.as_deref().and_then(|origin| origin.split_once(':')) {
+                self.ids.insert((kind, source_id.1.to_owned()), id);
             }
-            let twice = !met.insert(id);
-            let read = if twice {
+            let is_duplicate = !seen.insert(id);
+            let read = if is_duplicate {
                 Err(AdminError::invalid("name", format!("\"{name}\" appears in more than one row.")))
             } else if by_origin.is_none() && found.is_some_and(|user| is_name_only_match(user, &email)) {
                 let problem = "This name belongs to a user who signs in with another email address. Use a different \
@@ -193,7 +195,7 @@ impl SyncPlanner<'_> {
             self.record_owner(kind, at, name, planned)?;
         }
         if suspend_missing && kind == ScopeKind::User {
-            self.suspend_missing_users(&known, &met);
+            self.suspend_missing_users(&known, &seen);
         }
         Ok(())
     }
@@ -228,22 +230,22 @@ impl SyncPlanner<'_> {
 
     /// Queues the suspension of this source's users whose IDs are not in `imported`.
     fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
-        let is_theirs = |owner: &Owner| self.from.is_empty() || self.is_same_source(owner.source.as_ref());
-        let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_theirs(owner));
+        let is_from_source = |owner: &Owner| self.from.is_empty() || self.is_same_source(owner.source.as_ref());
+        let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_from_source(owner));
         let missing = missing.filter(|owner| owner.role == Role::GatewayUser && owner.suspended_at.is_none());
         // End users behind a chat server's key never appear in an imported table.
         let missing = missing.filter(|owner| !owner.scope.is_end_user());
         let missing: Vec<&Owner> = missing.collect();
         for owner in missing {
             let change = OwnerChange { suspended: Some(true), ..OwnerChange::default() };
-            let taken = ImportedOwner {
+            let imported_owner = ImportedOwner {
                 kind: ScopeKind::User,
                 id: owner.scope.id,
                 is_new: false,
                 change,
                 source: owner.source.clone(),
             };
-            self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(taken))));
+            self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(imported_owner))));
             let name = owner.name.clone();
             self.steps.push(RowOutcome {
                 kind: "user",
@@ -368,7 +370,7 @@ impl SyncPlanner<'_> {
             }
             let mut step =
                 RowOutcome { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
-            let place = self.steps.len();
+            let step_index = self.steps.len();
             match self.key(&row, found).await {
                 _ if found.is_some_and(|key| key.revoked_at.is_some()) => {
                     step.why = Some("It was revoked in this gateway.".to_owned());
@@ -387,7 +389,7 @@ impl SyncPlanner<'_> {
                         let source = row.origin.map(|origin| Source { origin, said: row.original });
                         let secret = found.is_none().then_some((hash, prefix));
                         let key = ImportedKey { id, secret, change, earlier, source };
-                        self.taken.push((place, ImportEntry::Key(Box::new(key))));
+                        self.taken.push((step_index, ImportEntry::Key(Box::new(key))));
                     }
                 }
                 Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
@@ -397,10 +399,10 @@ impl SyncPlanner<'_> {
             }
             self.steps.push(step);
         }
-        let met: HashSet<[u8; 16]> = known.values().map(|key| key.caller.key_id).collect();
+        let seen: HashSet<[u8; 16]> = known.values().map(|key| key.caller.key_id).collect();
         let missing = all_keys(self.admin).await?.into_iter();
         let missing =
-            missing.filter(|key| self.is_same_source(key.source.as_ref()) && !met.contains(&key.caller.key_id));
+            missing.filter(|key| self.is_same_source(key.source.as_ref()) && !seen.contains(&key.caller.key_id));
         Ok(missing
             .map(|key| MissingKey { id: hex::encode(key.caller.key_id), name: key.caller.key_name.to_string() })
             .collect())

@@ -16,62 +16,62 @@ use store::identity::OwnerChange;
 
 pub(in crate::routes) async fn create(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<CreateTeamRequest>,
 ) -> Outcome<Team> {
     let (CreateTeamRequest { name, settings }, bytes) = input.body_with_bytes().await?;
-    let once = who.idempotency_token(&input.head.headers, "teams", &bytes)?;
-    if let Some(team) = find_created(&admin, &who, ScopeKind::Team, once.as_ref()).await? {
+    let idempotency = principal.idempotency_token(&input.head.headers, "teams", &bytes)?;
+    if let Some(team) = find_created(&admin, &principal, ScopeKind::Team, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&team_view(&team)));
     }
-    let new = new_owner(&admin, &who, ScopeKind::Team, name, parse_team_settings(&admin, settings)?)?;
-    let team = admin.identity.create_owner(new, once.as_ref(), &who.actor).await?;
+    let new = new_owner(&admin, &principal, ScopeKind::Team, name, parse_team_settings(&admin, settings)?)?;
+    let team = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &team_view(&team)))
 }
 
 pub(in crate::routes) async fn list(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<ListOwnersQuery>,
 ) -> Outcome<TeamList> {
     let query = input.query()?;
-    let OwnerPage { owners, next } = list_page(&admin, &who, ScopeKind::Team, query).await?;
+    let OwnerPage { owners, next } = list_page(&admin, &principal, ScopeKind::Team, query).await?;
     let teams = owners.into_iter().map(|(team, fullest_quota)| Team { fullest_quota, ..team_view(&team) });
     Ok(Reply::ok(&TeamList { teams: teams.collect(), next }))
 }
 
 pub(in crate::routes) async fn show(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<Team> {
-    Ok(Reply::ok(&team_view(&find_visible(&admin, &who, ScopeKind::Team, &reference).await?)))
+    Ok(Reply::ok(&team_view(&find_visible(&admin, &principal, ScopeKind::Team, &reference).await?)))
 }
 
 pub(in crate::routes) async fn update(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     mut input: BodyInput<UpdateTeamRequest>,
 ) -> Outcome<Team> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
     let current = find(&admin, ScopeKind::Team, &reference).await?;
-    permissions::change_owner(&admin, &who, &current).await?;
+    permissions::change_owner(&admin, &principal, &current).await?;
     let UpdateTeamRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
     let change = OwnerChange { name, version, ..parse_team_settings(&admin, settings)? };
-    let (team, notes) = apply_change(&admin, &who, &current, &change, keep).await?;
+    let (team, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&Team { notes, ..team_view(&team) }))
 }
 
 pub(in crate::routes) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<Team> {
-    who.require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
-    Ok(Reply::ok(&team_view(&remove_owner(&admin, &who, ScopeKind::Team, &reference).await?)))
+    principal.require_root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
+    Ok(Reply::ok(&team_view(&remove_owner(&admin, &principal, ScopeKind::Team, &reference).await?)))
 }

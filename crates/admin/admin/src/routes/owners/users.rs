@@ -18,70 +18,70 @@ use store::identity::OwnerChange;
 
 pub(in crate::routes) async fn create(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     mut input: BodyInput<CreateUserRequest>,
 ) -> Outcome<User> {
     let (CreateUserRequest { name, settings }, bytes) = input.body_with_bytes().await?;
-    let once = who.idempotency_token(&input.head.headers, "users", &bytes)?;
-    if let Some(user) = find_created(&admin, &who, ScopeKind::User, once.as_ref()).await? {
+    let idempotency = principal.idempotency_token(&input.head.headers, "users", &bytes)?;
+    if let Some(user) = find_created(&admin, &principal, ScopeKind::User, idempotency.as_ref()).await? {
         return Ok(Reply::ok(&user_view(&user)));
     }
-    let new = new_owner(&admin, &who, ScopeKind::User, name, parse_user_settings(&admin, settings).await?)?;
-    let user = admin.identity.create_owner(new, once.as_ref(), &who.actor).await?;
+    let new = new_owner(&admin, &principal, ScopeKind::User, name, parse_user_settings(&admin, settings).await?)?;
+    let user = admin.identity.create_owner(new, idempotency.as_ref(), &principal.actor).await?;
     Ok(Reply::with_status(StatusCode::CREATED, &user_view(&user)))
 }
 
 pub(in crate::routes) async fn list(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     input: Input<ListOwnersQuery>,
 ) -> Outcome<UserList> {
     let query = input.query()?;
-    let OwnerPage { owners, next } = list_page(&admin, &who, ScopeKind::User, query).await?;
+    let OwnerPage { owners, next } = list_page(&admin, &principal, ScopeKind::User, query).await?;
     let users = owners.into_iter().map(|(user, fullest_quota)| User { fullest_quota, ..user_view(&user) });
     Ok(Reply::ok(&UserList { users: users.collect(), next }))
 }
 
 pub(in crate::routes) async fn show(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
-    Ok(Reply::ok(&user_view(&find_visible(&admin, &who, ScopeKind::User, &reference).await?)))
+    Ok(Reply::ok(&user_view(&find_visible(&admin, &principal, ScopeKind::User, &reference).await?)))
 }
 
 pub(in crate::routes) async fn update(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     mut input: BodyInput<UpdateUserRequest>,
 ) -> Outcome<User> {
     // Permissions are checked after the body has arrived, so that a slow client cannot act on an outdated check.
     let body = input.unvalidated_body().await?;
     let current = find(&admin, ScopeKind::User, &reference).await?;
-    let ties = permissions::change_owner(&admin, &who, &current).await?;
+    let ties = permissions::change_owner(&admin, &principal, &current).await?;
     let UpdateUserRequest { name, version, keep, settings } = body.validate()?;
     let version = expected_version(version, &input.head.headers)?;
     let change = OwnerChange { name, version, ..parse_user_settings(&admin, settings).await? };
     if let Some(team) = change.team {
-        who.require_view(team)?;
+        principal.require_view(team)?;
     }
     if change.email.as_ref().is_some_and(|email| email.as_deref().map(str::to_lowercase) != current.email) {
-        who.authorize(Action::ChangeEmail(&current, &ties))?;
+        principal.authorize(Action::ChangeEmail(&current, &ties))?;
     }
     if let Some(role) = change.role.filter(|role| *role != current.role) {
-        authorize_role_grant(&admin, &who, role)?;
+        authorize_role_grant(&admin, &principal, role)?;
     }
-    let (user, notes) = apply_change(&admin, &who, &current, &change, keep).await?;
+    let (user, notes) = apply_change(&admin, &principal, &current, &change, keep).await?;
     Ok(Reply::ok(&User { notes, ..user_view(&user) }))
 }
 
 pub(in crate::routes) async fn remove(
     State(admin): State<Admin>,
-    who: AdminPrincipal,
+    principal: AdminPrincipal,
     PathName(reference): PathName,
     _: Input,
 ) -> Outcome<User> {
-    Ok(Reply::ok(&user_view(&remove_owner(&admin, &who, ScopeKind::User, &reference).await?)))
+    Ok(Reply::ok(&user_view(&remove_owner(&admin, &principal, ScopeKind::User, &reference).await?)))
 }

@@ -121,8 +121,8 @@ impl Changes<'_> {
         let mut tenant = match self.scenario.tenants.remove(&found.scope) {
             Some(changed) => changed,
             None => {
-                let today = Tenants::new(&self.admin.identity).get(found.scope).await?;
-                Tenant::clone(&*today.ok_or_else(|| AdminError::Unknown(format!("\"{named}\" was not found.")))?)
+                let current = Tenants::new(&self.admin.identity).get(found.scope).await?;
+                Tenant::clone(&*current.ok_or_else(|| AdminError::Unknown(format!("\"{named}\" was not found.")))?)
             }
         };
         let (update, keep, mut models) = if is_quota_change {
@@ -150,9 +150,9 @@ impl Changes<'_> {
         if let Some(key) = &mut tenant.priority {
             let PriorityFields { tier, priority, priority_ceiling } = take_fields(&mut body)?;
             let tier = tier.map(stored_tier);
-            let own = priority.or(tier.map(|tier| tier.priority().0));
-            kinds.extend(own.map(|_| TimedKind::Priority));
-            (key.own, key.tier) = (own.unwrap_or(key.own), tier.unwrap_or(key.tier));
+            let key_priority = priority.or(tier.map(|tier| tier.priority().0));
+            kinds.extend(key_priority.map(|_| TimedKind::Priority));
+            (key.own, key.tier) = (key_priority.unwrap_or(key.own), tier.unwrap_or(key.tier));
             key.ceiling = priority_ceiling.unwrap_or(key.ceiling.min(key.own));
         }
         self.pin_limits(keep, &TimedSubject::Tenant(found.scope), kinds);
@@ -162,8 +162,8 @@ impl Changes<'_> {
         Ok(())
     }
 
-    fn pin_limits(&mut self, is_kept: bool, of: &TimedSubject, kinds: Vec<TimedKind>) {
-        self.scenario.kept.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (of.clone(), kind)));
+    fn pin_limits(&mut self, is_kept: bool, subject: &TimedSubject, kinds: Vec<TimedKind>) {
+        self.scenario.kept.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (subject.clone(), kind)));
     }
 
     /// Records changed session limits as ignored, because sessions are not replayed.

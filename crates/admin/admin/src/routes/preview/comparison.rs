@@ -44,10 +44,10 @@ pub(in crate::routes) struct ReplayComparison {
 }
 
 /// Aggregates the streams by key, with the most affected key first. If `team` is given, only that team is included.
-/// `today` and `changed` are the tallies of the outcome's runs.
+/// `baseline` and `changed` are the tallies of the outcome's runs.
 pub(in crate::routes) fn group_by_key(
     outcome: &Outcome,
-    [today, changed]: [&[Tally]; 2],
+    [baseline, changed]: [&[Tally]; 2],
     team: Option<[u8; 16]>,
 ) -> Vec<([u8; 16], ReplayComparison)> {
     let mut keys: BTreeMap<[u8; 16], ReplayComparison> = BTreeMap::new();
@@ -56,13 +56,17 @@ pub(in crate::routes) fn group_by_key(
         let key = keys.entry(stream.who.key.unwrap_or_default()).or_default();
         key.step_us = outcome.step_us;
         key.happened.add(&outcome.recorded.tallies[at]);
-        key.today.add(&today[at]);
+        key.today.add(&baseline[at]);
         key.changed.add(&changed[at]);
     }
     let mut keys: Vec<_> =
         keys.into_iter().filter(|(_, key)| key.happened.requests + key.happened.tokens > 0).collect();
-    keys.sort_by_key(|(_, ReplayComparison { today, changed, .. })| {
-        Reverse((changed.refused.abs_diff(today.refused), changed.wait_us.abs_diff(today.wait_us), today.requests))
+    keys.sort_by_key(|(_, ReplayComparison { today: baseline, changed, .. })| {
+        Reverse((
+            changed.refused.abs_diff(baseline.refused),
+            changed.wait_us.abs_diff(baseline.wait_us),
+            baseline.requests,
+        ))
     });
     keys
 }
@@ -100,22 +104,22 @@ impl ReplayComparison {
     /// Returns whether the rejections and the median wait under the changed limits are known as precisely as is
     /// required to confirm a replay.
     pub(super) fn is_precise(&self) -> bool {
-        let [refused, waits_us] = self.ranges();
+        let [rejected, waits_us] = self.ranges();
         let median_us = self.changed.wait_percentile_us(50);
         let slack_us = (median_us * WAIT_PERCENT / 100).max(PRECISE_SLACK_US + self.step_us);
         (self.at_extremes.is_some() || !self.depends_on_estimates())
-            && refused.iter().all(|end| end.abs_diff(self.changed.refused) <= self.rejection_slack())
+            && rejected.iter().all(|end| end.abs_diff(self.changed.refused) <= self.rejection_slack())
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
     /// Returns the possible ranges of the rejections and of the median wait under the changed limits.
     fn ranges(&self) -> [[u64; 2]; 2] {
-        let ends = |first: [u64; 2], of: fn(&Tally) -> u64| {
-            self.at_extremes.iter().flatten().map(of).fold(first, |[least, most], one| [least.min(one), most.max(one)])
+        let range = |first: [u64; 2], metric: fn(&Tally) -> u64| {
+            self.at_extremes.iter().flatten().map(metric).fold(first, |[min, max], one| [min.min(one), max.max(one)])
         };
         [
-            ends([self.changed.refused; 2], |tally| tally.refused),
-            ends(MEDIAN_RANGE.map(|at| self.changed.wait_percentile_us(at)), |tally| tally.wait_percentile_us(50)),
+            range([self.changed.refused; 2], |tally| tally.refused),
+            range(MEDIAN_RANGE.map(|at| self.changed.wait_percentile_us(at)), |tally| tally.wait_percentile_us(50)),
         ]
     }
 
@@ -142,7 +146,7 @@ impl ReplayComparison {
             tokens: tally.tokens,
             cost_nano_usd: tally.cost_nano_usd,
         };
-        let [refused, waits_us] = self.ranges();
+        let [rejected, waits_us] = self.ranges();
         PreviewComparison {
             requests: self.happened.requests,
             more_refused: self.newly_rejected(),
@@ -150,7 +154,7 @@ impl ReplayComparison {
             happened: outcome(&self.happened),
             today: outcome(&self.today),
             changed: outcome(&self.changed),
-            range: PreviewRange { refused, wait_median_ms: waits_us.map(|us| us / 1_000) },
+            range: PreviewRange { refused: rejected, wait_median_ms: waits_us.map(|us| us / 1_000) },
             is_confirmed: self.is_confirmed(),
             is_close: self.is_precise(),
         }
@@ -218,10 +222,10 @@ pub(super) fn summary(all: &ReplayComparison, keys: &[(String, &ReplayComparison
 mod tests {
     use super::*;
 
-    /// Builds a tally with `refused` rejections and, for each `(count, ms)` pair, `count` requests that wait that long.
-    fn tally(refused: u64, waits: &[(u64, u64)]) -> Tally {
+    /// Builds a tally with `rejected` rejections and, for each `(count, ms)` pair, `count` requests that wait `ms`.
+    fn tally(rejected: u64, waits: &[(u64, u64)]) -> Tally {
         let mut tally = Tally::default();
-        (0..refused).for_each(|_| tally.count_rejected());
+        (0..rejected).for_each(|_| tally.count_rejected());
         waits.iter().for_each(|(count, ms)| (0..*count).for_each(|_| tally.count_served(ms * 1_024)));
         tally
     }
@@ -235,9 +239,9 @@ mod tests {
         assert!(compared(tally(0, &[(400, 0), (600, 4_096)])).is_precise());
         let view = compared(tally(0, &[(490, 0), (510, 4_096)])).view();
         assert_eq!((view.is_close, view.range.wait_median_ms), (false, [0, 4_194]));
-        let happened = tally(0, &[(510, 0), (490, 4_096)]);
+        let actual = tally(0, &[(510, 0), (490, 4_096)]);
         let replayed = |short| ReplayComparison {
-            happened: happened.clone(),
+            happened: actual.clone(),
             today: tally(0, &[(short, 0), (1_000 - short, 4_096)]),
             ..ReplayComparison::default()
         };
@@ -246,13 +250,15 @@ mod tests {
 
     #[test]
     fn estimated_rejections_are_close_only_if_assumptions_matter_little() {
-        let refusing = |refused: u64| tally(refused, &[(1_000 - refused, 0)]);
-        let mut changed = refusing(100);
+        let rejecting = |rejected: u64| tally(rejected, &[(1_000 - rejected, 0)]);
+        let mut changed = rejecting(100);
         changed.guessed = 300;
-        let between = |ends: Option<[u64; 2]>| {
-            let view =
-                ReplayComparison { at_extremes: ends.map(|ends| ends.map(refusing)), ..compared(changed.clone()) }
-                    .view();
+        let between = |extremes: Option<[u64; 2]>| {
+            let view = ReplayComparison {
+                at_extremes: extremes.map(|extremes| extremes.map(rejecting)),
+                ..compared(changed.clone())
+            }
+            .view();
             (view.is_close, view.range.refused)
         };
         assert_eq!(between(Some([80, 120])), (true, [80, 120]));

@@ -40,21 +40,22 @@ pub(super) fn fetch_request(prefix: &str, hash: &Hash) -> KnownSetting {
 }
 
 /// Lists all documents that a node has. Documents that are not in effect are marked as overruled.
-pub(super) fn inventory(prefix: &str, held: &StoredDocuments) -> Vec<KnownSetting> {
+pub(super) fn inventory(prefix: &str, stored: &StoredDocuments) -> Vec<KnownSetting> {
     let known = |(hash, written): (&Hash, &VersionedDocument)| KnownSetting {
         name: name(prefix, hash),
         version: written.version,
-        is_overruled: held.in_force != Some(*hash),
+        is_overruled: stored.in_force != Some(*hash),
     };
-    held.documents.iter().map(known).collect()
+    stored.documents.iter().map(known).collect()
 }
 
 /// Returns the documents that a peer requested.
-pub(super) fn requested_documents(prefix: &str, held: &StoredDocuments, asked: &[KnownSetting]) -> Vec<Setting> {
-    let all = held.documents.iter().map(|(hash, written)| setting(prefix, hash, written));
-    let is_asked =
-        |setting: &Setting| asked.iter().any(|asked| asked.name == setting.name && asked.version < setting.version);
-    all.filter(is_asked).collect()
+pub(super) fn requested_documents(prefix: &str, stored: &StoredDocuments, requested: &[KnownSetting]) -> Vec<Setting> {
+    let all = stored.documents.iter().map(|(hash, written)| setting(prefix, hash, written));
+    let is_requested = |setting: &Setting| {
+        requested.iter().any(|requested| requested.name == setting.name && requested.version < setting.version)
+    };
+    all.filter(is_requested).collect()
 }
 
 /// Parses and validates a document received from a peer.
@@ -75,23 +76,23 @@ pub(super) fn read<K: Kind>(setting: Setting) -> Result<VersionedDocument, Strin
 }
 
 /// Returns whether a node's response shows that it has a document on disk.
-pub(super) fn has_document(prefix: &str, answer: &Result<SettingsMessage, String>, hash: &Hash) -> bool {
+pub(super) fn has_document(prefix: &str, response: &Result<SettingsMessage, String>, hash: &Hash) -> bool {
     let name = name(prefix, hash);
-    answer.as_ref().is_ok_and(|answer| answer.known.iter().any(|known| known.name == name))
+    response.as_ref().is_ok_and(|response| response.known.iter().any(|known| known.name == name))
 }
 
 /// Derives the status of a document on a node from the node's response.
-pub(super) fn sync_status(prefix: &str, (id, answer): &PeerResponse, hash: &Hash) -> NodeSyncStatus {
+pub(super) fn sync_status(prefix: &str, (id, response): &PeerResponse, hash: &Hash) -> NodeSyncStatus {
     let name = name(prefix, hash);
-    let why = match answer {
-        Err(why) => Some(why.clone()),
-        Ok(answer) => match answer.known.iter().find(|known| known.name == name) {
+    let reason = match response {
+        Err(reason) => Some(reason.clone()),
+        Ok(response) => match response.known.iter().find(|known| known.name == name) {
             None => Some("the node has not received the latest settings yet".to_owned()),
             Some(known) if known.is_overruled => Some("the node has not applied the latest settings yet".to_owned()),
             Some(_) => None,
         },
     };
-    NodeSyncStatus { id: *id, has_it: why.is_none(), answers: answer.is_ok(), why }
+    NodeSyncStatus { id: *id, has_it: reason.is_none(), answers: response.is_ok(), why: reason }
 }
 
 #[cfg(test)]
@@ -106,20 +107,22 @@ mod tests {
         let body = crate::settings::rule_documents::tests::document(3);
         let written = VersionedDocument { version: Version { number: 3, node: 2 }, body };
         let hash = written.hash();
-        let held = StoredDocuments { in_force: Some(hash), documents: [(hash, written.clone())].into() };
-        let asked = [fetch_request(PREFIX, &hash)];
-        let message =
-            SettingsMessage { given: requested_documents(PREFIX, &held, &asked), known: inventory(PREFIX, &held) };
+        let stored = StoredDocuments { in_force: Some(hash), documents: [(hash, written.clone())].into() };
+        let requested = [fetch_request(PREFIX, &hash)];
+        let message = SettingsMessage {
+            given: requested_documents(PREFIX, &stored, &requested),
+            known: inventory(PREFIX, &stored),
+        };
         assert!(is_for_kind::<Rules>(&message) && !is_for_kind::<Rules>(&SettingsMessage::default()));
-        assert_eq!(requested_documents(PREFIX, &held, &[fetch_request(PREFIX, &[0; 32])]), []);
-        assert_eq!(requested_documents(PREFIX, &held, &inventory(PREFIX, &held)), []);
+        assert_eq!(requested_documents(PREFIX, &stored, &[fetch_request(PREFIX, &[0; 32])]), []);
+        assert_eq!(requested_documents(PREFIX, &stored, &inventory(PREFIX, &stored)), []);
         assert_eq!(read::<Rules>(message.given[0].clone()), Ok(written));
         let damaged = Setting { body: b"{}".to_vec(), ..message.given[0].clone() };
         assert_eq!(read::<Rules>(damaged).unwrap_err(), "the guardrail settings were corrupted in transit");
         assert!(
             sync_status(PREFIX, &(1, Ok(message.clone())), &hash).has_it && has_document(PREFIX, &Ok(message), &hash)
         );
-        let known = inventory(PREFIX, &StoredDocuments { in_force: None, ..held });
+        let known = inventory(PREFIX, &StoredDocuments { in_force: None, ..stored });
         let waits = SettingsMessage { known, ..SettingsMessage::default() };
         let shown = sync_status(PREFIX, &(1, Ok(waits)), &hash);
         assert_eq!(

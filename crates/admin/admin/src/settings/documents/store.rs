@@ -81,15 +81,15 @@ impl StoredDocuments {
     /// Drops the documents that can no longer take effect. The next document in the ledger always has a higher number.
     fn drop_earlier(&mut self) {
         let number = self.active().map_or(0, |present| present.version.number);
-        let in_force = self.in_force;
-        self.documents.retain(|hash, written| Some(*hash) == in_force || written.version.number > number);
+        let active_hash = self.in_force;
+        self.documents.retain(|hash, written| Some(*hash) == active_hash || written.version.number > number);
     }
 
-    /// Drops the oldest pending changes in excess of `WAITING_MAX`.
+    /// Drops the oldest pending changes in excess of `PENDING_MAX`.
     fn drop_surplus(&mut self) {
-        let in_force = self.in_force;
+        let active_hash = self.in_force;
         while self.documents.len() > PENDING_MAX + 1 {
-            let waiting = self.documents.iter().filter(|(hash, _)| Some(**hash) != in_force);
+            let waiting = self.documents.iter().filter(|(hash, _)| Some(**hash) != active_hash);
             let Some(oldest) = waiting.min_by_key(|(_, written)| written.version).map(|(hash, _)| *hash) else {
                 return;
             };
@@ -101,13 +101,13 @@ impl StoredDocuments {
 impl Store {
     /// Reads the file. If the file is unreadable, logs the error and starts empty, because other nodes have the same
     /// documents.
-    pub(super) fn open(path: PathBuf, what: &str, without: &str) -> Self {
-        let held = read(&path).unwrap_or_else(|cause| {
-            tracing::error!(file = %path.display(), %cause, "failed to read the {what}; until this node receives them \
-                from another node, {without}");
+    pub(super) fn open(path: PathBuf, description: &str, fallback_note: &str) -> Self {
+        let contents = read(&path).unwrap_or_else(|cause| {
+            tracing::error!(file = %path.display(), %cause, "failed to read the {description}; until this node receives them \
+                from another node, {fallback_note}");
             StoredDocuments::default()
         });
-        Self { path, held }
+        Self { path, held: contents }
     }
 
     pub(super) fn documents(&self) -> &StoredDocuments {
@@ -116,9 +116,9 @@ impl Store {
 
     /// Adds a document, writing to disk first.
     pub(super) fn add(&mut self, written: VersionedDocument) -> io::Result<()> {
-        self.change(|held| {
-            held.documents.insert(written.hash(), written);
-            held.drop_surplus();
+        self.change(|contents| {
+            contents.documents.insert(written.hash(), written);
+            contents.drop_surplus();
         })
     }
 
@@ -127,23 +127,23 @@ impl Store {
         if self.held.in_force == Some(*hash) {
             return Ok(());
         }
-        self.change(|held| _ = held.documents.remove(hash))
+        self.change(|contents| _ = contents.documents.remove(hash))
     }
 
     /// Records the document in effect and drops earlier documents.
     pub(super) fn activate(&mut self, hash: Hash) -> io::Result<()> {
-        self.change(|held| {
-            held.in_force = Some(hash);
-            held.drop_earlier();
+        self.change(|contents| {
+            contents.in_force = Some(hash);
+            contents.drop_earlier();
         })
     }
 
     fn change(&mut self, change: impl FnOnce(&mut StoredDocuments)) -> io::Result<()> {
-        let mut held = self.held.clone();
-        change(&mut held);
-        if held != self.held {
-            write(&self.path, &held)?;
-            self.held = held;
+        let mut contents = self.held.clone();
+        change(&mut contents);
+        if contents != self.held {
+            write(&self.path, &contents)?;
+            self.held = contents;
         }
         Ok(())
     }
@@ -162,17 +162,17 @@ fn read(path: &Path) -> Result<StoredDocuments, String> {
         let written = VersionedDocument { version: Version { number, node }, body };
         (written.hash(), written)
     });
-    let in_force = stored.in_force.and_then(|text| hex::decode(text).ok()?.try_into().ok());
-    Ok(StoredDocuments { in_force, documents: documents.collect() })
+    let active_hash = stored.in_force.and_then(|text| hex::decode(text).ok()?.try_into().ok());
+    Ok(StoredDocuments { in_force: active_hash, documents: documents.collect() })
 }
 
-fn write(path: &Path, held: &StoredDocuments) -> io::Result<()> {
+fn write(path: &Path, contents: &StoredDocuments) -> io::Result<()> {
     let row = |written: &VersionedDocument| {
         let Version { number, node } = written.version;
         Row { number, node, body: written.body.clone() }
     };
-    let documents = held.documents.values().map(row).collect();
-    let file = DocumentFile { version: VERSION, in_force: held.in_force.map(hex::encode), documents };
+    let documents = contents.documents.values().map(row).collect();
+    let file = DocumentFile { version: VERSION, in_force: contents.in_force.map(hex::encode), documents };
     private_file::write(path, &serde_json::to_vec(&file)?)
 }
 

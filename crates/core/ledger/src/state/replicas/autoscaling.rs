@@ -23,20 +23,23 @@ impl ReplicaSet {
     /// Returns the number of replicas needed to run the current requests and to serve `waiting` queued requests within
     /// the target queue time.
     pub fn desired_replicas(&self, waiting: u64, now: Stamp, quarter: u64) -> u32 {
-        let rooms = || self.rows.values().map(|row| row.capacity(&self.terms)).filter(|room| room.placed > 0);
-        let load: u64 = rooms().map(|room| room.utilization_per_mille()).sum();
-        let running: u64 = rooms().map(|room| room.running).sum();
+        let capacities =
+            || self.rows.values().map(|row| row.capacity(&self.terms)).filter(|capacity| capacity.placed > 0);
+        let load: u64 = capacities().map(|capacity| capacity.utilization_per_mille()).sum();
+        let running: u64 = capacities().map(|capacity| capacity.running).sum();
         // Queued requests are assumed to cause the same load as running requests.
         let queued = match running {
             0 => waiting.saturating_mul(1_000).checked_div(self.last_slots).unwrap_or(0),
             _ => waiting.saturating_mul(load) / running,
         };
         // If requests are shorter than the target queue time, one slot can serve several of them in time.
-        let aim_us = self.terms.wait_aim_us.max(1);
-        let queued =
-            queued.saturating_mul(self.usual.request_us().map_or(aim_us, |took_us| took_us.min(aim_us))) / aim_us;
-        let is_booked = self.guarantees.iter().any(|one| {
-            one.from_quarter > 0 && (one.is_active_in(quarter) || one.is_active_in(quarter + LOOKAHEAD_QUARTERS))
+        let target_wait_us = self.terms.wait_aim_us.max(1);
+        let queued = queued.saturating_mul(
+            self.usual.request_us().map_or(target_wait_us, |request_us| request_us.min(target_wait_us)),
+        ) / target_wait_us;
+        let is_booked = self.guarantees.iter().any(|guarantee| {
+            guarantee.from_quarter > 0
+                && (guarantee.is_active_in(quarter) || guarantee.is_active_in(quarter + LOOKAHEAD_QUARTERS))
         });
         let is_used = waiting > 0 || self.last_placed.is_some_and(|placed| now.0 < placed.0 + RECENT_USE_US);
         let replicas = load.saturating_add(queued).div_ceil(TARGET_UTILIZATION).max(u64::from(is_used || is_booked));

@@ -27,17 +27,21 @@ impl ReplicaSet {
         let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
         let first = wanted.from_quarter.max(now);
         // The guaranteed total increases only when another guarantee starts.
-        let beginnings = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.is_active_in(at));
+        let starts = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.is_active_in(at));
         let free_in = |quarter| {
             let taken = others().filter(|other| other.is_active_in(quarter)).map(|other| u64::from(other.percent));
             (100_u64.saturating_sub(taken.sum()), quarter)
         };
-        beginnings.map(free_in).fold(free_in(first), Ord::min)
+        starts.map(free_in).fold(free_in(first), Ord::min)
     }
 
     /// Returns the number of a team's running requests.
     pub fn running_count(&self, team: Scope) -> u64 {
-        self.rows.values().flat_map(|row| row.placements.values()).filter(|one| one.team == Some(team)).count() as u64
+        self.rows
+            .values()
+            .flat_map(|row| row.placements.values())
+            .filter(|placement| placement.team == Some(team))
+            .count() as u64
     }
 
     /// Adds or replaces a guarantee if enough capacity is available (L12). A guarantee of 0 percent removes the
@@ -62,6 +66,6 @@ impl ReplicaSet {
     }
 }
 
-fn is_same(one: &Guarantee, other: &Guarantee) -> bool {
-    (one.team, one.from_quarter) == (other.team, other.from_quarter)
+fn is_same(guarantee: &Guarantee, other: &Guarantee) -> bool {
+    (guarantee.team, guarantee.from_quarter) == (other.team, other.from_quarter)
 }

@@ -25,9 +25,10 @@ pub(crate) struct Prefixes {
 impl Prefixes {
     /// Returns the length in tokens of the longest of `prefixes` that a KV cache of size `kv_tokens` still contains.
     pub(super) fn longest_cached(&self, prefixes: &[Prefix], kv_tokens: Option<u32>) -> u64 {
-        let is_kept = |asked: &u64| kv_tokens.is_none_or(|most| self.written - asked < u64::from(most));
+        let is_cached =
+            |last_used: &u64| kv_tokens.is_none_or(|cache_size| self.written - last_used < u64::from(cache_size));
         let mut known = prefixes.iter().take(PER_PROMPT_MAX).rev();
-        known.find(|prefix| self.asked.get(&prefix.hash).is_some_and(is_kept)).map_or(0, |prefix| prefix.tokens)
+        known.find(|prefix| self.asked.get(&prefix.hash).is_some_and(is_cached)).map_or(0, |prefix| prefix.tokens)
     }
 
     /// Records a request that has these prefixes and adds `new_tokens` tokens to the cache.
@@ -36,8 +37,8 @@ impl Prefixes {
         self.asked.extend(prefixes.iter().take(PER_PROMPT_MAX).map(|prefix| (prefix.hash, self.written)));
         if self.asked.len() > PREFIXES_MAX {
             let mut times: Vec<u64> = self.asked.values().copied().collect();
-            let middle = *times.select_nth_unstable(PREFIXES_MAX / 2).1;
-            self.asked.retain(|_, asked| *asked > middle);
+            let median = *times.select_nth_unstable(PREFIXES_MAX / 2).1;
+            self.asked.retain(|_, last_used| *last_used > median);
         }
     }
 }

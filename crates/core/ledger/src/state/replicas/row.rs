@@ -117,7 +117,8 @@ impl ReplicaCapacity {
     /// and some engines do not update their metrics until they receive more work.
     pub(crate) fn can_admit(&self, tokens: u64) -> bool {
         self.placed == 0
-            || self.running < self.slots && self.kv_tokens.is_none_or(|most| self.held_tokens + tokens <= most)
+            || self.running < self.slots
+                && self.kv_tokens.is_none_or(|kv_tokens| self.held_tokens + tokens <= kv_tokens)
     }
 
     pub(crate) fn add(&mut self, tokens: u64) {
@@ -130,8 +131,8 @@ impl ReplicaCapacity {
 
     /// Returns the utilization in thousandths of the slots or the KV cache memory, whichever is higher.
     pub(crate) fn utilization_per_mille(&self) -> u64 {
-        let of_memory = self.kv_tokens.map_or(0, |most| (self.held_tokens * 1_000).div_ceil(most.max(1)));
-        (self.running * 1_000).div_ceil(self.slots.max(1)).max(of_memory)
+        let memory_usage = self.kv_tokens.map_or(0, |kv_tokens| (self.held_tokens * 1_000).div_ceil(kv_tokens.max(1)));
+        (self.running * 1_000).div_ceil(self.slots.max(1)).max(memory_usage)
     }
 }
 
@@ -220,14 +221,14 @@ impl ReplicaRow {
         (self.other_requests, self.other_tokens) = (0, 0);
     }
 
-    /// Applies the engine's metrics from a health check that started at `began`. `ended_since` is the number of
+    /// Applies the engine's metrics from a health check that started at `started_at`. `ended_since` is the number of
     /// requests that have completed on the replica since then.
     pub(super) fn apply_metrics(
         &mut self,
         reading: EngineMetrics,
-        (began, ended_since): (Stamp, u64),
-        terms: &ReplicaSettings,
-        usual: RequestAverages,
+        (started_at, ended_since): (Stamp, u64),
+        settings: &ReplicaSettings,
+        averages: RequestAverages,
     ) {
         if matches!(self.status, ReplicaStatus::Starting | ReplicaStatus::Failing)
             || reading.slots != self.reading.slots
@@ -251,7 +252,7 @@ impl ReplicaRow {
         self.slots = self.slots.min(reading.slots.map_or(u64::MAX, u64::from));
         self.was_full = self.placement_count() + self.other_requests >= self.slots;
         if let Some(used) = reading.kv_used {
-            self.adjust_holds(u64::from(used), (running, began), terms, usual);
+            self.adjust_holds(u64::from(used), (running, started_at), settings, averages);
         }
     }
 
@@ -260,58 +261,59 @@ impl ReplicaRow {
     fn adjust_holds(
         &mut self,
         used: u64,
-        (running, began): (u64, Stamp),
-        terms: &ReplicaSettings,
-        usual: RequestAverages,
+        (running, started_at): (u64, Stamp),
+        settings: &ReplicaSettings,
+        averages: RequestAverages,
     ) {
-        let mut seen: Vec<&mut Placement> = self.placements.values_mut().collect();
-        seen.sort_by_key(|placement| placement.since);
+        let mut active: Vec<&mut Placement> = self.placements.values_mut().collect();
+        active.sort_by_key(|placement| placement.since);
         // Engines start requests in arrival order, and allocate memory for a prompt as they process it.
-        seen.truncate(usize::try_from(running).unwrap_or(usize::MAX));
-        seen.retain(|one| one.since.0.saturating_add(ARRIVAL_US) <= began.0);
-        let unread = |one: &Placement| {
-            let read = scale(terms.prompt_tokens_per_sec, began.0 - one.since.0 - ARRIVAL_US, 1_000_000);
-            one.new_tokens.saturating_sub(read)
+        active.truncate(usize::try_from(running).unwrap_or(usize::MAX));
+        active.retain(|request| request.since.0.saturating_add(ARRIVAL_US) <= started_at.0);
+        let unprocessed = |request: &Placement| {
+            let processed =
+                scale(settings.prompt_tokens_per_sec, started_at.0 - request.since.0 - ARRIVAL_US, 1_000_000);
+            request.new_tokens.saturating_sub(processed)
         };
-        let used = used + seen.iter().map(|one| unread(one)).sum::<u64>();
-        let progress = |one: &Placement| {
-            let written = usual.output_tokens_after(began.0 - one.since.0).min(u64::from(u32::MAX));
-            (one.output_tokens.saturating_sub(written), one.prompt_tokens + written)
+        let used = used + active.iter().map(|request| unprocessed(request)).sum::<u64>();
+        let progress = |request: &Placement| {
+            let generated = averages.output_tokens_after(started_at.0 - request.since.0).min(u64::from(u32::MAX));
+            (request.output_tokens.saturating_sub(generated), request.prompt_tokens + generated)
         };
-        let mut lives: Vec<(u64, u64)> = seen.iter().map(|one| progress(one)).collect();
-        let expected: u64 = lives.iter().map(|(left, size)| left + size).sum();
-        let answers: u64 = seen.iter().map(|one| one.output_tokens).sum();
-        let until_an_end = scale(answers, HEADROOM_RESPONSES, seen.len() as u64).min(answers / 4);
-        let needed = used + growth(&mut lives, used).max(until_an_end);
-        for one in seen {
-            let (left, size) = progress(one);
-            one.held_tokens = scale(left + size, needed.min(expected), expected);
+        let mut projections: Vec<(u64, u64)> = active.iter().map(|request| progress(request)).collect();
+        let expected: u64 = projections.iter().map(|(left, size)| left + size).sum();
+        let total_output: u64 = active.iter().map(|request| request.output_tokens).sum();
+        let min_headroom = scale(total_output, HEADROOM_RESPONSES, active.len() as u64).min(total_output / 4);
+        let needed = used + growth(&mut projections, used).max(min_headroom);
+        for request in active {
+            let (left, size) = progress(request);
+            request.held_tokens = scale(left + size, needed.min(expected), expected);
         }
         self.other_tokens = needed.saturating_sub(expected);
-        self.held_tokens = self.placements.values().map(|one| one.held_tokens).sum();
+        self.held_tokens = self.placements.values().map(|request| request.held_tokens).sum();
     }
 }
 
 /// Returns the amount by which the peak memory usage of the running requests will exceed their current usage.
 ///
-/// All requests are assumed to grow at the same rate and to free their memory when they complete. Each item in `lives`
-/// contains a request's remaining output tokens and its size according to the ledger's estimate. `used` is their
-/// combined actual usage.
+/// All requests are assumed to grow at the same rate and to free their memory when they complete. Each item in
+/// `projections` contains a request's remaining output tokens and its size according to the ledger's estimate. `used`
+/// is their combined actual usage.
 ///
 /// Source: the peak estimate in Gong et al., "Past-Future Scheduler for LLM Serving under SLA Guarantees", ASPLOS 2025.
-fn growth(lives: &mut [(u64, u64)], used: u64) -> u64 {
-    lives.sort_unstable();
-    let all: u64 = lives.iter().map(|(_, size)| size).sum();
+fn growth(projections: &mut [(u64, u64)], used: u64) -> u64 {
+    projections.sort_unstable();
+    let total_size: u64 = projections.iter().map(|(_, size)| size).sum();
     let mut freed = 0;
     let mut peak = 0;
-    for (ended, &(left, size)) in lives.iter().enumerate() {
-        peak = peak.max((left * (lives.len() - ended) as u64).saturating_sub(freed));
-        freed += scale(size, used.min(all), all);
+    for (ended, &(left, size)) in projections.iter().enumerate() {
+        peak = peak.max((left * (projections.len() - ended) as u64).saturating_sub(freed));
+        freed += scale(size, used.min(total_size), total_size);
     }
     peak
 }
 
-/// Returns `units` scaled by the fraction `some / all`.
-fn scale(units: u64, some: u64, all: u64) -> u64 {
-    u64::try_from(u128::from(units) * u128::from(some) / u128::from(all.max(1))).unwrap_or(u64::MAX)
+/// Returns `units` scaled by the fraction `numerator / denominator`.
+fn scale(units: u64, numerator: u64, denominator: u64) -> u64 {
+    u64::try_from(u128::from(units) * u128::from(numerator) / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
 }

@@ -19,18 +19,18 @@ pub(super) async fn verify_table(
 }
 
 /// Returns the row count of a table and the sum of its row hashes, which does not depend on row order.
-async fn checksum(change: &mut DbTransaction, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
+async fn checksum(tx: &mut DbTransaction, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
     let mut count = 0;
     let mut sum = 0_u128;
     let mut unreadable = None;
-    let each = |row: Row| match cells(&row, columns) {
+    let add_row = |row: Row| match cells(&row, columns) {
         Ok(cells) => {
             count += 1;
             sum = sum.wrapping_add(hash(&cells));
         }
         Err(error) => unreadable = Some(error),
     };
-    change.for_each_row(select_query(table, columns, None), each).await?;
+    tx.for_each_row(select_query(table, columns, None), add_row).await?;
     unreadable.map_or(Ok((count, sum)), Err)
 }
 

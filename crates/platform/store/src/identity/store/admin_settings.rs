@@ -33,7 +33,7 @@ impl Update<'_> {
     /// Returns the settings after the change, or rejects a lead's change that loosens them.
     pub(super) async fn apply(
         self,
-        change: &mut DbTransaction,
+        tx: &mut DbTransaction,
         actor: &Actor,
         is_set: impl Fn(&str) -> bool,
     ) -> Result<AdminSettings, StoreError> {
@@ -43,7 +43,7 @@ impl Update<'_> {
                 // A lead never loosens a lead's limits, including those from an issuer's profile or an earlier release.
                 binding.record(&self.old, |name| name != SUSPENDED);
             }
-            if let Some(profile) = profiles::find(change, &self.old.profile).await? {
+            if let Some(profile) = profiles::find(tx, &self.old.profile).await? {
                 binding.include_profile(&profile);
             }
             binding.check(&self.old, &self.new)?;
@@ -56,12 +56,12 @@ impl Update<'_> {
 
 /// Rejects moving a key away from a user who was removed. For a lead, also from a user whom an admin has restricted.
 pub(super) async fn check_key_leaves_user(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: [u8; 16],
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let query = sql("SELECT admin_settings, suspended_at, disabled_at FROM users WHERE id = $1").bind(user);
-    let Some(row) = change.fetch_optional(query).await? else { return Ok(()) };
+    let Some(row) = tx.fetch_optional(query).await? else { return Ok(()) };
     if row.optional_unsigned("disabled_at")?.is_some() {
         let problem = "This key is permanently disabled because its user was deleted. Create a new key.";
         return Err(StoreError::Conflict { field: "user", problem: problem.to_owned() });

@@ -99,15 +99,15 @@ pub(super) struct Target<'a> {
 /// accepts to undo the change.
 pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
     let other = |old: &Value, new: &Value| -> Map<String, Value> {
-        let fields = old.as_object().into_iter().flatten().filter(|(name, was)| new[*name] != **was);
-        fields.map(|(name, was)| (name.clone(), was.clone())).collect()
+        let fields = old.as_object().into_iter().flatten().filter(|(name, previous)| new[*name] != **previous);
+        fields.map(|(name, previous)| (name.clone(), previous.clone())).collect()
     };
     let mut before = other(old, &new);
     // Expiration is entered as a duration or a date, so the previous value cannot be submitted again with the same
     // meaning.
     before.remove("expires_at");
-    if let Some(was) = before.remove("suspended_at") {
-        before.insert("suspended".to_owned(), (!was.is_null()).into());
+    if let Some(previous) = before.remove("suspended_at") {
+        before.insert("suspended".to_owned(), (!previous.is_null()).into());
     }
     if before.remove("limits").is_some() {
         before.extend(other(&old["limits"], &new["limits"]));
@@ -120,7 +120,7 @@ pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
 
 /// Writes an audit event in the transaction of the change.
 pub(super) async fn record_event(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     target: Target<'_>,
@@ -130,13 +130,13 @@ pub(super) async fn record_event(
     // Never log the names of end users, because they could not be erased from logs later.
     let is_named = parse_id(id).is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_end_user());
     let name = if is_named { "" } else { target.name };
-    insert(change, actor, action, target, detail).await?;
+    insert(tx, actor, action, target, detail).await?;
     tracing::info!(%actor, action, target_id = id, target_name = name, "changed");
     Ok(())
 }
 
 async fn insert(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     target: Target<'_>,
@@ -151,7 +151,7 @@ async fn insert(
     .bind(target.id)
     .bind(target.name)
     .bind(gateway_config::redact::json(detail.clone()).to_string().as_str());
-    change.run(insert).await?;
+    tx.run(insert).await?;
     Ok(())
 }
 
@@ -179,10 +179,10 @@ impl Store {
 
     /// Writes an audit event for a change that was made outside the database.
     pub(in crate::identity) async fn record_audit(&self, event: &ExternalChange) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let target = Target { kind: event.target_kind, id: &event.target_name, name: &event.target_name };
-        insert(&mut change, &event.actor, &event.action, target, &event.detail).await?;
-        commit(change).await
+        insert(&mut tx, &event.actor, &event.action, target, &event.detail).await?;
+        commit(tx).await
     }
 
     /// Returns one page of audit events with IDs below `before`, newest first.

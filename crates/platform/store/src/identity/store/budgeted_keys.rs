@@ -24,32 +24,32 @@ impl Store {
         &self,
         owner: Option<Scope>,
         is_wanted: &(dyn Fn(&Caller) -> bool + Sync),
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<Arc<Caller>>, StoreError> {
-        let of_scope = |prefix: &str| {
+        let budget_condition = |prefix: &str| {
             let budgets = BUDGET_COLUMNS.map(|column| format!("{prefix}{column} > 0")).join(" OR ");
             format!("{budgets} OR {prefix}model_quotas IS NOT NULL")
         };
-        let has_budget = ["", "user_", "team_"].map(of_scope).join(" OR ");
-        let of_owner = match owner.map(|owner| owner.kind) {
+        let has_budget = ["", "user_", "team_"].map(budget_condition).join(" OR ");
+        let owner_condition = match owner.map(|owner| owner.kind) {
             None => "",
             Some(ScopeKind::User) => "AND user_id = $4",
             Some(ScopeKind::Team) => "AND team_id = $4",
             Some(ScopeKind::Key | ScopeKind::Session) => "AND id = $4",
         };
         let condition = format!(
-            "id > $1 AND revoked_at IS NULL AND disabled_at IS NULL AND (expires_at IS NULL OR expires_at > $3) {of_owner} \
+            "id > $1 AND revoked_at IS NULL AND disabled_at IS NULL AND (expires_at IS NULL OR expires_at > $3) {owner_condition} \
              AND ({has_budget}) ORDER BY id LIMIT $2"
         );
         let mut found = Vec::new();
         let mut after = [0_u8; 16];
-        while found.len() < most {
+        while found.len() < limit {
             let query = keys_where(&condition).bind(after).bind(PAGE_SIZE).bind(base::clock::wall_us());
             let page = self.fetch_all(query.bind_all(owner.map(|owner| owner.id.into()))).await?;
             let Some(last) = page.last() else { break };
             after = last.bytes("id")?;
             let keys = page.iter().filter_map(|row| rows::key(row).ok()).map(|key| key.caller);
-            found.extend(keys.filter(|key| key.has_budget() && is_wanted(key)).take(most - found.len()));
+            found.extend(keys.filter(|key| key.has_budget() && is_wanted(key)).take(limit - found.len()));
         }
         Ok(found)
     }

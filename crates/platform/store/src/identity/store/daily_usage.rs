@@ -39,13 +39,13 @@ impl Store {
         if changed.is_empty() {
             return Ok(0);
         }
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         for one in &changed {
             let update = sql("UPDATE token_metadata SET current_usage = $2, reset_at = $3 \
                               WHERE token_hash = (SELECT key_hash FROM api_keys WHERE id = $1)");
-            change.run(update.bind(one.key).bind(one.used).bind(one.resets_at)).await?;
+            tx.run(update.bind(one.key).bind(one.used).bind(one.resets_at)).await?;
         }
-        commit(change).await?;
+        commit(tx).await?;
         Ok(changed.len())
     }
 }

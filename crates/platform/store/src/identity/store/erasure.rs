@@ -11,113 +11,112 @@ use std::collections::BTreeSet;
 
 impl Store {
     /// Erases the personal data of a removed user.
-    pub(in crate::identity) async fn anonymize_user(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        let user = person.scope.id;
-        let id = hex::encode(person.scope.id);
-        let left = format!("forgotten {}", &id[..12]);
-        let mut change = self.begin().await?;
+    pub(in crate::identity) async fn anonymize_user(&self, owner: &Owner, actor: &Actor) -> Result<(), StoreError> {
+        let user = owner.scope.id;
+        let id = hex::encode(owner.scope.id);
+        let replacement = format!("forgotten {}", &id[..12]);
+        let mut tx = self.begin().await?;
         audit::record_event(
-            &mut change,
+            &mut tx,
             actor,
             "user.forget",
-            Target { kind: "user", id: &id, name: &left },
+            Target { kind: "user", id: &id, name: &replacement },
             &json!({}),
         )
         .await?;
-        let mut names = rename_in_audit(&mut change, "user", &id, &person.name, &left).await?;
-        names.extend(person.email.clone());
-        if person.scope.is_end_user() {
-            names.extend(person.name.rsplit_once(" (").map(|(said, _)| said.to_owned()));
+        let mut names = rename_in_audit(&mut tx, "user", &id, &owner.name, &replacement).await?;
+        names.extend(owner.email.clone());
+        if owner.scope.is_end_user() {
+            names.extend(owner.name.rsplit_once(" (").map(|(base_name, _)| base_name.to_owned()));
         }
         // An origin can contain the email address. Its hash is enough to keep a later import from creating the user again.
-        let origin = person.source.as_ref().map(|source| hashed_origin(&source.origin));
+        let origin = owner.source.as_ref().map(|source| hashed_origin(&source.origin));
         let clear =
             "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = $3, origin_said = NULL WHERE id = $1";
-        change.run(sql(clear).bind(user).bind(left.as_str()).bind(origin.as_deref())).await?;
+        tx.run(sql(clear).bind(user).bind(replacement.as_str()).bind(origin.as_deref())).await?;
         // Keys are often named after their owner.
-        for row in change.fetch_all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
+        for row in tx.fetch_all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
             let key: [u8; 16] = row.bytes("id")?;
-            let left = format!("{left} key {}", hex::encode(&key[..4]));
-            rename_in_audit(&mut change, "key", &hex::encode(key), &row.text("name")?, &left).await?;
+            let replacement = format!("{replacement} key {}", hex::encode(&key[..4]));
+            rename_in_audit(&mut tx, "key", &hex::encode(key), &row.text("name")?, &replacement).await?;
             let clear = sql("UPDATE api_keys SET name = $2, tag = NULL, origin_said = NULL WHERE id = $1");
-            change.run(clear.bind(key).bind(left.as_str())).await?;
-            change.run(sql("DELETE FROM responses WHERE key_id = $1").bind(key)).await?;
+            tx.run(clear.bind(key).bind(replacement.as_str())).await?;
+            tx.run(sql("DELETE FROM responses WHERE key_id = $1").bind(key)).await?;
         }
-        rename_tags(&mut change, user, &names, &left).await?;
-        commit(change).await
+        rename_tags(&mut tx, user, &names, &replacement).await?;
+        commit(tx).await
     }
 }
 
 /// Renames a user or a key in the audit events in which it is the target or the actor. Returns all names and email
 /// addresses that it has ever had.
 async fn rename_in_audit(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     kind: &str,
     id: &str,
     name: &str,
-    left: &str,
+    replacement: &str,
 ) -> Result<BTreeSet<String>, StoreError> {
     let scope = format!("{kind}:{id}");
     let mut names = BTreeSet::from([name.to_owned()]);
     let events = sql("SELECT id, target_name, detail FROM audit_events WHERE target_id = $1 OR target_id = $2");
-    for row in change.fetch_all(events.bind(id).bind(scope.as_str())).await? {
+    for row in tx.fetch_all(events.bind(id).bind(scope.as_str())).await? {
         names.insert(row.text("target_name")?);
         let mut detail: Value = serde_json::from_str(&row.text("detail")?).unwrap_or_default();
-        for place in ["", "/before"] {
-            let Some(Value::Object(fields)) = detail.pointer_mut(place) else { continue };
+        for pointer in ["", "/before"] {
+            let Some(Value::Object(fields)) = detail.pointer_mut(pointer) else { continue };
             names.extend(fields.remove("email").and_then(|email| email.as_str().map(str::to_owned)));
             fields.remove("tag");
         }
         let update = sql("UPDATE audit_events SET target_name = $2, detail = $3 WHERE id = $1");
-        change.run(update.bind(row.unsigned("id")?).bind(left).bind(detail.to_string().as_str())).await?;
+        tx.run(update.bind(row.unsigned("id")?).bind(replacement).bind(detail.to_string().as_str())).await?;
     }
-    names.retain(|name| !name.is_empty() && name != left && *name != scope);
+    names.retain(|name| !name.is_empty() && name != replacement && *name != scope);
     // Skip a name that now belongs to a different user or key.
     let table = if kind == "user" { "users" } else { "api_keys" };
     for name in &names {
-        let holders = change
-            .fetch_all(dynamic_sql(format!("SELECT id FROM {table} WHERE name = $1")).bind(name.as_str()))
-            .await?;
+        let holders =
+            tx.fetch_all(dynamic_sql(format!("SELECT id FROM {table} WHERE name = $1")).bind(name.as_str())).await?;
         if !holders.is_empty()
             && holders.iter().all(|row| row.bytes::<16>("id").is_ok_and(|own| hex::encode(own) != id))
         {
             continue;
         }
         let acted = sql("UPDATE audit_events SET actor = $2 WHERE substr(actor, 1, length($1)) = $1");
-        change.run(acted.bind(format!("{name} (").as_str()).bind(left)).await?;
+        tx.run(acted.bind(format!("{name} (").as_str()).bind(replacement)).await?;
         // Schedule and guardrail rules refer to their subjects by name.
-        let [old, new] = [name, left].map(|name| Value::from(format!("{kind}:{name}")).to_string());
+        let [old, new] = [name, replacement].map(|name| Value::from(format!("{kind}:{name}")).to_string());
         let named =
             sql("UPDATE audit_events SET detail = replace(detail, $1, $2) WHERE detail <> replace(detail, $1, $2)");
-        change.run(named.bind(old.as_str()).bind(new.as_str())).await?;
+        tx.run(named.bind(old.as_str()).bind(new.as_str())).await?;
     }
     Ok(names)
 }
 
 /// Replaces tags that equal the user's email address on any request, or the user's name on the user's own requests.
 async fn rename_tags(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: [u8; 16],
     names: &BTreeSet<String>,
-    left: &str,
+    replacement: &str,
 ) -> Result<(), StoreError> {
     for name in names {
         let found = sql(
             "SELECT id, tag, user_id FROM usage_groups WHERE lower(tag) = lower($1) AND (user_id = $2 OR $1 LIKE '%@%')",
         );
         let mut done = BTreeSet::new();
-        for row in change.fetch_all(found.bind(name.as_str()).bind(user)).await? {
+        for row in tx.fetch_all(found.bind(name.as_str()).bind(user)).await? {
             let tag = row.text("tag")?;
             if !done.insert(tag.clone()) {
                 continue;
             }
             // Each spelling gets a separate tag, because two aggregate rows must not end up with the same dimensions.
-            let new = format!("{left} tag {}", row.unsigned("id")?);
+            let new = format!("{replacement} tag {}", row.unsigned("id")?);
             for table in ["usage_groups", "usage_entries"] {
                 let update = dynamic_sql(format!(
                     "UPDATE {table} SET tag = $3 WHERE tag = $1 AND (user_id = $2 OR $1 LIKE '%@%')"
                 ));
-                change.run(update.bind(tag.as_str()).bind(user).bind(new.as_str())).await?;
+                tx.run(update.bind(tag.as_str()).bind(user).bind(new.as_str())).await?;
             }
         }
     }

@@ -30,36 +30,36 @@ pub(super) enum ClaimsOutcome {
 
 impl Store {
     /// Creates or updates the key that represents a subject's tokens. Returns whether the key or its user can have changed.
-    pub(in crate::identity) async fn sync_claims(&self, of: &FederatedIdentity) -> Result<bool, StoreError> {
-        match self.try_sync_claims(of).await {
+    pub(in crate::identity) async fn sync_claims(&self, claims: &FederatedIdentity) -> Result<bool, StoreError> {
+        match self.try_sync_claims(claims).await {
             // Another node made the change first, so retry.
-            Err(StoreError::Conflict { .. } | StoreError::Stale { .. }) => self.try_sync_claims(of).await,
+            Err(StoreError::Conflict { .. } | StoreError::Stale { .. }) => self.try_sync_claims(claims).await,
             done => done,
         }
     }
 
-    async fn try_sync_claims(&self, of: &FederatedIdentity) -> Result<bool, StoreError> {
-        if let Some(row) = self.database.fetch_optional(token_key(&of.hash())).await?
-            && has_nothing_new(&row, of)?
+    async fn try_sync_claims(&self, claims: &FederatedIdentity) -> Result<bool, StoreError> {
+        if let Some(row) = self.database.fetch_optional(token_key(&claims.hash())).await?
+            && has_nothing_new(&row, claims)?
         {
             return Ok(false);
         }
-        let actor = of.actor();
-        let mut change = self.begin().await?;
-        change.run(sql("UPDATE api_keys SET name = name WHERE key_hash = $1").bind(of.hash().0)).await?;
-        let mut known = change.fetch_optional(token_key(&of.hash())).await?;
-        if known.as_ref().map_or(Ok(false), |row| has_nothing_new(row, of))? {
+        let actor = claims.actor();
+        let mut tx = self.begin().await?;
+        tx.run(sql("UPDATE api_keys SET name = name WHERE key_hash = $1").bind(claims.hash().0)).await?;
+        let mut known = tx.fetch_optional(token_key(&claims.hash())).await?;
+        if known.as_ref().map_or(Ok(false), |row| has_nothing_new(row, claims))? {
             return Ok(false);
         }
-        let teams = teams(&mut change, of, &actor).await?;
+        let teams = teams(&mut tx, claims, &actor).await?;
         let mut holder = TokenHolder::default();
         // Access tokens often omit the email address, and still belong to the user who has signed in with the same subject.
-        if of.is_person || linked_user(&mut change, of).await?.is_some() {
-            holder.user = Some(match resolve_user(&mut change, of, &teams, &actor).await? {
+        if claims.is_person || linked_user(&mut tx, claims).await?.is_some() {
+            holder.user = Some(match resolve_user(&mut tx, claims, &teams, &actor).await? {
                 ClaimsOutcome::Outdated(_) if known.as_ref().map_or(Ok(false), is_enabled)? => return Ok(false),
                 ClaimsOutcome::Current(user) | ClaimsOutcome::Outdated(user) => user,
                 ClaimsOutcome::NoTeam => {
-                    commit(change).await?;
+                    commit(tx).await?;
                     return Err(SignInRejection::NoTeam.into());
                 }
             });
@@ -70,28 +70,28 @@ impl Store {
                     "team",
                     format!(
                         "None of the teams {:?} exists on this gateway. Ask an admin to create one of them.",
-                        of.teams
+                        claims.teams
                     ),
                 )
             };
             holder.team = Some(*teams.first().ok_or_else(unknown)?);
         }
         if known.is_none()
-            && let Some(former) = of.former_hash()
-            && let Some(row) = change.fetch_optional(token_key(&former)).await?
+            && let Some(former) = claims.former_hash()
+            && let Some(row) = tx.fetch_optional(token_key(&former)).await?
         {
             // The key keeps its limits and usage when its subject is read from another claim.
-            replace_hash(&mut change, row.bytes("id")?, &of.hash(), &actor, "key.update").await?;
+            replace_hash(&mut tx, row.bytes("id")?, &claims.hash(), &actor, "key.update").await?;
             known = Some(row);
         }
         if let Some(row) = &known
             && row.optional_bytes("user_id")?.is_some_and(|user| holder.user != Some(user))
         {
-            retire_key(&mut change, row.bytes("id")?, &actor).await?;
+            retire_key(&mut tx, row.bytes("id")?, &actor).await?;
             known = None;
         }
-        store_token_key(&mut change, of, known.as_ref(), holder, &actor).await?;
-        commit(change).await?;
+        store_token_key(&mut tx, claims, known.as_ref(), holder, &actor).await?;
+        commit(tx).await?;
         Ok(true)
     }
 }
@@ -111,65 +111,67 @@ fn is_enabled(key: &Row) -> Result<bool, StoreError> {
     Ok(key.optional_unsigned("disabled_at")?.is_none())
 }
 
-fn has_same_claims(key: &Row, of: &FederatedIdentity) -> Result<bool, StoreError> {
-    Ok(key.optional_text("origin_said")?.is_some_and(|said| said == of.serialize_claims()))
+fn has_same_claims(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreError> {
+    Ok(key.optional_text("origin_said")?.is_some_and(|stored_claims| stored_claims == claims.serialize_claims()))
 }
 
 /// Returns whether a token is older than the claims that its key reflects, or repeats them.
-fn has_nothing_new(key: &Row, of: &FederatedIdentity) -> Result<bool, StoreError> {
+fn has_nothing_new(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreError> {
     Ok(is_enabled(key)?
-        && match of.compare_time(key.optional_unsigned("claims_after")?.unwrap_or(0)) {
+        && match claims.compare_time(key.optional_unsigned("claims_after")?.unwrap_or(0)) {
             Ordering::Less => true,
-            Ordering::Equal => has_same_claims(key, of)?,
+            Ordering::Equal => has_same_claims(key, claims)?,
             Ordering::Greater => false,
         })
 }
 
 /// Creates or updates the key for a subject's tokens.
 async fn store_token_key(
-    change: &mut DbTransaction,
-    of: &FederatedIdentity,
+    tx: &mut DbTransaction,
+    claims: &FederatedIdentity,
     known: Option<&Row>,
     TokenHolder { user, team }: TokenHolder,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let members = member_settings(change, user, team).await?;
-    let priority = of.priority().or(members.priority);
-    let has_role = user.is_some() && of.role().is_some_and(|role| role != Role::GatewayUser);
+    let members = member_settings(tx, user, team).await?;
+    let priority = claims.priority().or(members.priority);
+    let has_role = user.is_some() && claims.role().is_some_and(|role| role != Role::GatewayUser);
     // A token cannot create keys, because they would outlive it.
     let scopes = scopes(|group| group != RouteGroup::Own && (has_role || group != RouteGroup::Admin))?;
     let id = match known {
-        Some(row) if is_enabled(row)? && has_same_claims(row, of)? && row.optional_bytes("user_id")? == user => {
+        Some(row) if is_enabled(row)? && has_same_claims(row, claims)? && row.optional_bytes("user_id")? == user => {
             row.bytes("id")?
         }
         Some(row) => {
             let delegation = priority.map(|_| rows::key(row)).transpose()?;
-            let asked = KeyChange {
+            let requested = KeyChange {
                 user: Some(user),
                 team: Some(team),
                 scopes: Some(scopes),
                 priority,
                 ceiling: priority,
-                delegation: delegation.map(|key| sign_in_delegation(key.delegation, of.priority())),
+                delegation: delegation.map(|key| sign_in_delegation(key.delegation, claims.priority())),
                 ..KeyChange::default()
             };
-            update_key(change, &KeyRef::Id(row.bytes("id")?), &asked, actor).await?.0
+            update_key(tx, &KeyRef::Id(row.bytes("id")?), &requested, actor).await?.0
         }
         None => {
             let id = new_id()?;
-            let name = unused_name(change, &format!("{}: {}", of.issuer, of.name), id).await?;
-            let delegation = sign_in_delegation(Delegation::default(), of.priority());
+            let name = unused_name(tx, &format!("{}: {}", claims.issuer, claims.name), id).await?;
+            let delegation = sign_in_delegation(Delegation::default(), claims.priority());
             let new =
                 NewKey { user, team, priority, scopes, profile: members.profile, delegation, ..NewKey::named(&name) };
-            insert_key(change, id, &of.hash(), &format!("jwt_{}", &hex::encode(of.hash().0)[..8]), &new, actor).await?;
+            insert_key(tx, id, &claims.hash(), &format!("jwt_{}", &hex::encode(claims.hash().0)[..8]), &new, actor)
+                .await?;
             id
         }
     };
     let note = sql(
         "UPDATE api_keys SET origin = $2, origin_said = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
     );
-    let origin = format!("issuer:{}", of.issuer);
-    change.run(note.bind(id).bind(origin.as_str()).bind(of.serialize_claims().as_str()).bind(of.issued_at_s)).await?;
+    let origin = format!("issuer:{}", claims.issuer);
+    tx.run(note.bind(id).bind(origin.as_str()).bind(claims.serialize_claims().as_str()).bind(claims.issued_at_s))
+        .await?;
     Ok(())
 }
 
@@ -185,24 +187,24 @@ pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreEr
 
 /// Returns the IDs of the teams that the claims list, in the same order and without duplicates.
 pub(super) async fn teams(
-    change: &mut DbTransaction,
-    of: &FederatedIdentity,
+    tx: &mut DbTransaction,
+    claims: &FederatedIdentity,
     actor: &Actor,
 ) -> Result<Vec<[u8; 16]>, StoreError> {
     let mut found = Vec::new();
-    for name in &of.teams {
+    for name in &claims.teams {
         // Keycloak sends the group `core` as the path `/core`. Earlier releases created the team `_core` for it.
         let literal = sanitize_name(name, NAME_CHARS_MAX);
         let name = sanitize_name(name.strip_prefix('/').unwrap_or(name), NAME_CHARS_MAX);
         let known = sql(
             "SELECT id, disabled_at FROM teams WHERE name IN ($1, $2) ORDER BY CASE WHEN name = $1 THEN 0 ELSE 1 END",
         );
-        let id = match change.fetch_optional(known.bind(literal.as_str()).bind(name.as_str())).await? {
+        let id = match tx.fetch_optional(known.bind(literal.as_str()).bind(name.as_str())).await? {
             Some(row) if row.optional_unsigned("disabled_at")?.is_none() => row.bytes("id")?,
-            None if of.new_teams => {
+            None if claims.new_teams => {
                 let id = new_id()?;
-                let new = NewOwner { profile: of.team_profile.clone(), ..NewOwner::named(ScopeKind::Team, &name) };
-                insert(change, id, &new.validate()?, actor).await?;
+                let new = NewOwner { profile: claims.team_profile.clone(), ..NewOwner::named(ScopeKind::Team, &name) };
+                insert(tx, id, &new.validate()?, actor).await?;
                 id
             }
             // A removed team is never recreated automatically.
@@ -217,47 +219,47 @@ pub(super) async fn teams(
 
 /// Finds, links or creates the user for these claims, and applies their role and teams.
 pub(super) async fn resolve_user(
-    change: &mut DbTransaction,
-    of: &FederatedIdentity,
+    tx: &mut DbTransaction,
+    claims: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
 ) -> Result<ClaimsOutcome, StoreError> {
-    let known = find_or_link(change, of, teams, actor).await?;
-    let age = known.as_ref().map_or(Ordering::Greater, |user| of.compare_time(user.claims_after));
+    let known = find_or_link(tx, claims, teams, actor).await?;
+    let age = known.as_ref().map_or(Ordering::Greater, |user| claims.compare_time(user.claims_after));
     if let Some(user) = known.as_ref().filter(|_| age == Ordering::Less) {
         return Ok(ClaimsOutcome::Outdated(user.id));
     }
     let had_role = known.as_ref().map_or(Role::GatewayUser, |user| user.role);
-    let needs_team = matches!(of.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
-    if of.names_teams && teams.is_empty() && needs_team {
+    let needs_team = matches!(claims.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
+    if claims.names_teams && teams.is_empty() && needs_team {
         // An access token without the groups claim provides no information about the user's role.
-        let is_complete = of.is_interactive || !of.teams.is_empty();
+        let is_complete = claims.is_interactive || !claims.teams.is_empty();
         let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
         if had_role != Role::GatewayUser {
             let demotion = OwnerChange { role: Some(Role::GatewayUser), ..OwnerChange::default() };
-            update(change, ScopeKind::User, &OwnerRef::Id(user.id), &demotion, actor).await?;
+            update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &demotion, actor).await?;
         }
-        set_teams(change, user.id, teams).await?;
-        advance_claims(change, user.id, of).await?;
+        set_teams(tx, user.id, teams).await?;
+        advance_claims(tx, user.id, claims).await?;
         return Ok(ClaimsOutcome::NoTeam);
     }
     let id = match known {
         Some(user) => {
-            update_user(change, of, &user, teams, age, actor).await?;
+            update_user(tx, claims, &user, teams, age, actor).await?;
             user.id
         }
-        None => create_user(change, of, teams, actor).await?,
+        None => create_user(tx, claims, teams, actor).await?,
     };
-    if of.names_teams {
-        set_teams(change, id, teams).await?;
+    if claims.names_teams {
+        set_teams(tx, id, teams).await?;
     }
-    advance_claims(change, id, of).await?;
+    advance_claims(tx, id, claims).await?;
     Ok(ClaimsOutcome::Current(id))
 }
 
 async fn update_user(
-    change: &mut DbTransaction,
-    of: &FederatedIdentity,
+    tx: &mut DbTransaction,
+    claims: &FederatedIdentity,
     user: &KnownUser,
     teams: &[[u8; 16]],
     age: Ordering,
@@ -265,82 +267,83 @@ async fn update_user(
 ) -> Result<(), StoreError> {
     let moves = !teams.is_empty() && user.team.is_none_or(|team| !teams.contains(&team));
     // A user whom an admin appointed to lead one team does not become the lead of their next team.
-    let role = of.role().or((moves && user.role == Role::TeamLead).then_some(Role::GatewayUser));
+    let role = claims.role().or((moves && user.role == Role::TeamLead).then_some(Role::GatewayUser));
     // Claims that cannot be ordered against the last change can lower a role, but cannot raise it.
     let is_unordered = age == Ordering::Equal && !user.is_newly_linked;
     let role = role.map(|role| if is_unordered { role.intersect(user.role) } else { role });
     let role = role.filter(|role| *role != user.role);
     if role.is_some() || moves {
-        let asked = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
-        update(change, ScopeKind::User, &OwnerRef::Id(user.id), &asked, actor).await?;
+        let requested = OwnerChange { role, team: moves.then(|| teams.first().copied()), ..OwnerChange::default() };
+        update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &requested, actor).await?;
     }
     Ok(())
 }
 
 async fn create_user(
-    change: &mut DbTransaction,
-    of: &FederatedIdentity,
+    tx: &mut DbTransaction,
+    claims: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
 ) -> Result<[u8; 16], StoreError> {
     let id = new_id()?;
     let mut new = NewOwner {
-        email: of.email.clone(),
-        role: of.role().unwrap_or(Role::GatewayUser),
+        email: claims.email.clone(),
+        role: claims.role().unwrap_or(Role::GatewayUser),
         team: teams.first().copied(),
-        profile: of.user_profile.clone(),
-        ..NewOwner::named(ScopeKind::User, &sanitize_name(&of.name, NAME_CHARS_MAX))
+        profile: claims.user_profile.clone(),
+        ..NewOwner::named(ScopeKind::User, &sanitize_name(&claims.name, NAME_CHARS_MAX))
     };
     // A team lead can give a user any name, and must not be able to block a sign-in that way.
-    let unique = format!("{} {}", sanitize_name(&of.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
-    for name in of.email.iter().map(|email| sanitize_name(email, NAME_CHARS_MAX)).chain([unique]) {
-        if conflicting_field(change, None, &new).await? == Some("name") {
+    let unique = format!("{} {}", sanitize_name(&claims.name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]);
+    for name in claims.email.iter().map(|email| sanitize_name(email, NAME_CHARS_MAX)).chain([unique]) {
+        if conflicting_field(tx, None, &new).await? == Some("name") {
             new.name = name;
         }
     }
-    insert(change, id, &new.validate()?, actor).await?;
-    bind_subject(change, id, of).await?;
+    insert(tx, id, &new.validate()?, actor).await?;
+    bind_subject(tx, id, claims).await?;
     Ok(id)
 }
 
 /// Stores the time of the claims, so that older tokens change nothing.
-async fn advance_claims(change: &mut DbTransaction, user: [u8; 16], of: &FederatedIdentity) -> Result<(), StoreError> {
+async fn advance_claims(tx: &mut DbTransaction, user: [u8; 16], claims: &FederatedIdentity) -> Result<(), StoreError> {
     let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
-    change.run(advance.bind(user).bind(of.issued_at_s.unwrap_or(0))).await?;
+    tx.run(advance.bind(user).bind(claims.issued_at_s.unwrap_or(0))).await?;
     Ok(())
 }
 
-async fn set_teams(change: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
-    let had = change.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
-    let had: BTreeSet<[u8; 16]> = had.iter().map(|row| row.bytes("team_id")).collect::<Result<_, _>>()?;
+async fn set_teams(tx: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -> Result<(), StoreError> {
+    let previous_teams =
+        tx.fetch_all(sql("DELETE FROM more_teams WHERE user_id = $1 RETURNING team_id").bind(user)).await?;
+    let previous_teams: BTreeSet<[u8; 16]> =
+        previous_teams.iter().map(|row| row.bytes("team_id")).collect::<Result<_, _>>()?;
     for team in teams {
-        change.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
+        tx.run(sql("INSERT INTO more_teams (user_id, team_id) VALUES ($1, $2)").bind(user).bind(*team)).await?;
     }
-    if had != teams.iter().copied().collect() {
-        outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user }).await?;
+    if previous_teams != teams.iter().copied().collect() {
+        outbox::raise_version(tx, Scope { kind: ScopeKind::User, id: user }).await?;
     }
     Ok(())
 }
 
 /// Returns the member key settings of the given team, or otherwise of the user's team.
 pub(super) async fn member_settings(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: Option<[u8; 16]>,
     team: Option<[u8; 16]>,
 ) -> Result<MemberKeys, StoreError> {
     let query = sql("SELECT member_profile, member_models, member_priority, member_keys FROM teams \
                      WHERE id = coalesce($1, (SELECT team_id FROM users WHERE id = $2))");
-    change
-        .fetch_optional(query.bind(team).bind(user))
+    tx.fetch_optional(query.bind(team).bind(user))
         .await?
         .map_or_else(|| Ok(MemberKeys::default()), |row| rows::members(&row))
 }
 
 /// Returns an unused key name. Appends part of the ID if another key already has the name.
-pub(super) async fn unused_name(change: &mut DbTransaction, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
+pub(super) async fn unused_name(tx: &mut DbTransaction, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
     let short = sanitize_name(name, NAME_CHARS_MAX);
     let taken = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(short.as_str());
-    Ok(match change.fetch_optional(taken).await? {
+    Ok(match tx.fetch_optional(taken).await? {
         None => short,
         Some(_) => format!("{} {}", sanitize_name(name, NAME_CHARS_MAX - 9), &hex::encode(id)[..8]),
     })

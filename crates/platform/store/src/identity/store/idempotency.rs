@@ -37,13 +37,13 @@ impl Store {
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request.
     pub(in crate::identity) async fn find_completed(
         &self,
-        once: &IdempotentRequest,
+        request: &IdempotentRequest,
     ) -> Result<Option<String>, StoreError> {
         let query = sql("SELECT request_hash, answer FROM idempotency WHERE key_hash = $1 AND created_at > $2")
-            .bind(once.key)
+            .bind(request.key)
             .bind(wall_us().saturating_sub(RETENTION_US));
         let Some(row) = self.database.fetch_optional(query).await? else { return Ok(None) };
-        if row.bytes::<32>("request_hash")? != once.request {
+        if row.bytes::<32>("request_hash")? != request.request {
             let problem = "This Idempotency-Key was already used for a different request. Use a new key.";
             return Err(StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() });
         }
@@ -61,29 +61,29 @@ impl Store {
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request, or for a request with
     /// an unknown outcome.
-    pub(in crate::identity) async fn claim(&self, once: &IdempotentRequest) -> Result<bool, StoreError> {
-        if let Some(answer) = self.find_completed(once).await? {
+    pub(in crate::identity) async fn claim(&self, request: &IdempotentRequest) -> Result<bool, StoreError> {
+        if let Some(result) = self.find_completed(request).await? {
             let problem = "An earlier request with this Idempotency-Key has an unknown outcome. Check whether it took effect \
                  before you retry with a new key.";
             let unknown = StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() };
-            return if answer.is_empty() { Err(unknown) } else { Ok(true) };
+            return if result.is_empty() { Err(unknown) } else { Ok(true) };
         }
-        let mut change = self.begin().await?;
-        insert(&mut change, once, CLAIMED, "").await?;
-        commit(change).await?;
+        let mut tx = self.begin().await?;
+        insert(&mut tx, request, CLAIMED, "").await?;
+        commit(tx).await?;
         Ok(false)
     }
 
     /// Marks a claimed request as completed.
-    pub(in crate::identity) async fn confirm(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
+    pub(in crate::identity) async fn confirm(&self, request: &IdempotentRequest) -> Result<(), StoreError> {
         let update = sql("UPDATE idempotency SET status = 200, answer = 'done' WHERE key_hash = $1");
-        self.database.run(update.bind(once.key)).await?;
+        self.database.run(update.bind(request.key)).await?;
         Ok(())
     }
 
     /// Releases the claim on a request that had no effect.
-    pub(in crate::identity) async fn unclaim(&self, once: &IdempotentRequest) -> Result<(), StoreError> {
-        self.database.run(sql("DELETE FROM idempotency WHERE key_hash = $1").bind(once.key)).await?;
+    pub(in crate::identity) async fn unclaim(&self, request: &IdempotentRequest) -> Result<(), StoreError> {
+        self.database.run(sql("DELETE FROM idempotency WHERE key_hash = $1").bind(request.key)).await?;
         Ok(())
     }
 }
@@ -91,33 +91,33 @@ impl Store {
 /// Records the ID of the created object in the transaction that creates it. If two requests race, the second waits for
 /// the first and then fails on the duplicate row.
 pub(super) async fn record_result(
-    change: &mut DbTransaction,
-    once: Option<&IdempotentRequest>,
-    made: &str,
+    tx: &mut DbTransaction,
+    request: Option<&IdempotentRequest>,
+    created_id: &str,
 ) -> Result<(), StoreError> {
-    match once {
-        Some(once) => insert(change, once, 201, made).await,
+    match request {
+        Some(request) => insert(tx, request, 201, created_id).await,
         None => Ok(()),
     }
 }
 
 async fn insert(
-    change: &mut DbTransaction,
-    once: &IdempotentRequest,
+    tx: &mut DbTransaction,
+    request: &IdempotentRequest,
     status: u64,
-    answer: &str,
+    result: &str,
 ) -> Result<(), StoreError> {
     let now = wall_us();
     let old = sql("DELETE FROM idempotency WHERE created_at <= $1").bind(now.saturating_sub(RETENTION_US));
-    change.run(old).await?;
+    tx.run(old).await?;
     let insert = sql("INSERT INTO idempotency (key_hash, request_hash, status, answer, created_at) \
                       VALUES ($1, $2, $3, $4, $5) ON CONFLICT (key_hash) DO NOTHING")
-    .bind(once.key)
-    .bind(once.request)
+    .bind(request.key)
+    .bind(request.request)
     .bind(status)
-    .bind(answer)
+    .bind(result)
     .bind(now);
-    if change.run(insert).await? == 0 {
+    if tx.run(insert).await? == 0 {
         let problem =
             "Another request with this Idempotency-Key is in progress or has just finished. Retry to get its result.";
         return Err(StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() });

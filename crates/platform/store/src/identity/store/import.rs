@@ -74,103 +74,103 @@ impl Store {
         Ok(())
     }
 
-    /// Creates or updates all entries, if `is_meant` is set and no entry is rejected. Returns the errors of the
+    /// Creates or updates all entries, if `should_commit` is set and no entry is rejected. Returns the errors of the
     /// rejected entries with their indexes.
     pub(in crate::identity) async fn import(
         &self,
         all: &[ImportEntry],
-        is_meant: bool,
+        should_commit: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
-        let mut change = self.begin().await?;
-        let mut refused = Vec::new();
-        for (at, taken) in all.iter().enumerate() {
-            let done = match taken {
-                ImportEntry::Owner(owner) => import_owner(&mut change, owner, actor).await,
-                ImportEntry::Key(key) => import_key(&mut change, key, actor).await,
+        let mut tx = self.begin().await?;
+        let mut rejected = Vec::new();
+        for (at, entry) in all.iter().enumerate() {
+            let done = match entry {
+                ImportEntry::Owner(owner) => import_owner(&mut tx, owner, actor).await,
+                ImportEntry::Key(key) => import_key(&mut tx, key, actor).await,
             };
             match done {
                 Ok(()) => {}
-                Err(error @ (StoreError::Invalid { .. } | StoreError::Conflict { .. })) => refused.push((at, error)),
+                Err(error @ (StoreError::Invalid { .. } | StoreError::Conflict { .. })) => rejected.push((at, error)),
                 Err(error) => return Err(error),
             }
         }
-        if is_meant && refused.is_empty() {
-            commit(change).await?;
+        if should_commit && rejected.is_empty() {
+            commit(tx).await?;
         }
-        Ok(refused)
+        Ok(rejected)
     }
 }
 
-async fn import_owner(change: &mut DbTransaction, owner: &ImportedOwner, actor: &Actor) -> Result<(), StoreError> {
+async fn import_owner(tx: &mut DbTransaction, owner: &ImportedOwner, actor: &Actor) -> Result<(), StoreError> {
     let kind = owner.kind;
     let id = owner.id;
     // Check for conflicts before writing, because PostgreSQL aborts the transaction when it rejects a row.
     let new = owner.change.apply_to(NewOwner::named(kind, ""), wall_us());
     if owner.is_new {
         let new = new.validate()?;
-        check_no_conflict(conflicting_field(change, None, &new).await?, kind, &new.name)?;
-        insert(change, id, &new, actor).await?;
+        check_no_conflict(conflicting_field(tx, None, &new).await?, kind, &new.name)?;
+        insert(tx, id, &new, actor).await?;
     } else {
-        let named = owner.change.name.is_some() || owner.change.email.is_some();
+        let sets_name_or_email = owner.change.name.is_some() || owner.change.email.is_some();
         check_no_conflict(
-            if named { conflicting_field(change, Some(id), &new).await? } else { None },
+            if sets_name_or_email { conflicting_field(tx, Some(id), &new).await? } else { None },
             kind,
             &new.name,
         )?;
-        update(change, kind, &OwnerRef::Id(id), &owner.change, actor).await?;
+        update(tx, kind, &OwnerRef::Id(id), &owner.change, actor).await?;
     }
     let note = sql(match kind {
         ScopeKind::Team => "UPDATE teams SET origin = $2, origin_said = $3 WHERE id = $1",
         _ => "UPDATE users SET origin = $2, origin_said = $3 WHERE id = $1",
     });
     if let Some(source) = &owner.source {
-        change.run(note.bind(id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
+        tx.run(note.bind(id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
     }
     Ok(())
 }
 
-async fn import_key(change: &mut DbTransaction, key: &ImportedKey, actor: &Actor) -> Result<(), StoreError> {
+async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) -> Result<(), StoreError> {
     if let Some(name) = &key.change.name {
-        let named = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
-        let other = change.fetch_optional(named).await?.map(|row| row.bytes::<16>("id")).transpose()?;
+        let name_query = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
+        let other = tx.fetch_optional(name_query).await?.map(|row| row.bytes::<16>("id")).transpose()?;
         check_no_conflict(other.filter(|other| *other != key.id).map(|_| "name"), ScopeKind::Key, name)?;
     }
     if let Some((hash, shown)) = &key.secret {
-        let asked = &key.change;
+        let requested = &key.change;
         let new = NewKey {
-            tier: asked.tier.unwrap_or(crate::identity::Tier::Standard),
-            priority: asked.priority,
-            ceiling: asked.ceiling,
-            limits: asked.limits.apply_to(crate::identity::Limits::default()),
-            user: asked.user.flatten(),
-            team: asked.team.flatten(),
-            scopes: asked.scopes.unwrap_or_default(),
-            models: asked.models.clone().unwrap_or_default(),
-            tag: asked.tag.clone().unwrap_or_default(),
-            expires_at: asked.expires_at.flatten(),
-            profile: asked.profile.clone().unwrap_or_default(),
-            suspended_at: asked.suspended.unwrap_or(false).then(cluster_wall_us),
-            allowed_ips: asked.allowed_ips.clone().unwrap_or_default(),
-            ..NewKey::named(asked.name.as_deref().unwrap_or_default())
+            tier: requested.tier.unwrap_or(crate::identity::Tier::Standard),
+            priority: requested.priority,
+            ceiling: requested.ceiling,
+            limits: requested.limits.apply_to(crate::identity::Limits::default()),
+            user: requested.user.flatten(),
+            team: requested.team.flatten(),
+            scopes: requested.scopes.unwrap_or_default(),
+            models: requested.models.clone().unwrap_or_default(),
+            tag: requested.tag.clone().unwrap_or_default(),
+            expires_at: requested.expires_at.flatten(),
+            profile: requested.profile.clone().unwrap_or_default(),
+            suspended_at: requested.suspended.unwrap_or(false).then(cluster_wall_us),
+            allowed_ips: requested.allowed_ips.clone().unwrap_or_default(),
+            ..NewKey::named(requested.name.as_deref().unwrap_or_default())
         };
         new.check_ignoring_expiry()?;
-        insert_key(change, key.id, hash, shown, &new, actor).await?;
+        insert_key(tx, key.id, hash, shown, &new, actor).await?;
     } else {
-        update_key(change, &KeyRef::Id(key.id), &key.change, actor).await?;
+        update_key(tx, &KeyRef::Id(key.id), &key.change, actor).await?;
     }
     for (hash, ends_at) in &key.earlier {
         let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3) \
                         ON CONFLICT (key_hash) DO UPDATE SET ends_at = excluded.ends_at");
-        change.run(keep.bind(hash.0).bind(key.id).bind(*ends_at)).await?;
+        tx.run(keep.bind(hash.0).bind(key.id).bind(*ends_at)).await?;
     }
     if let Some(source) = &key.source {
         let note = sql("UPDATE api_keys SET origin = $2, origin_said = $3 WHERE id = $1");
-        change.run(note.bind(key.id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
+        tx.run(note.bind(key.id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
     }
     Ok(())
 }
 
-fn check_no_conflict(taken: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
-    taken.map_or(Ok(()), |field| Err(StoreError::duplicate(field, kind, name)))
+fn check_no_conflict(conflict: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
+    conflict.map_or(Ok(()), |field| Err(StoreError::duplicate(field, kind, name)))
 }

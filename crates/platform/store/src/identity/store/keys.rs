@@ -61,7 +61,7 @@ impl Store {
         let mut found = Vec::new();
         for row in rows {
             let id: [u8; 16] = row.bytes("id")?;
-            for (_, hash, ends_at) in earlier.iter().filter(|(of, ..)| *of == id) {
+            for (_, hash, ends_at) in earlier.iter().filter(|(key_id, ..)| *key_id == id) {
                 found.extend(ok_or_log(rows::match_with_expiry(&row, Some(*ends_at))).map(|key| (*hash, key)));
             }
         }
@@ -72,17 +72,17 @@ impl Store {
     pub(in crate::identity) async fn create(
         &self,
         new: &NewKey,
-        once: Option<&IdempotentRequest>,
+        idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret), StoreError> {
         let now = cluster_wall_us();
         new.check(now)?;
         let secret = Secret::generate().map_err(StoreError::Random)?;
         let id = new_id()?;
-        let mut change = self.begin().await?;
-        insert_key(&mut change, id, &secret.hash(), secret.prefix(), new, actor).await?;
-        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
-        commit(change).await?;
+        let mut tx = self.begin().await?;
+        insert_key(&mut tx, id, &secret.hash(), secret.prefix(), new, actor).await?;
+        idempotency::record_result(&mut tx, idempotency, &hex::encode(id)).await?;
+        commit(tx).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret))
     }
 
@@ -92,10 +92,10 @@ impl Store {
         hashes: &[KeyHash],
     ) -> Result<Vec<(KeyHash, Key)>, StoreError> {
         let mut found = Vec::new();
-        for some in hashes.chunks(PAGE_SIZE as usize) {
+        for chunk in hashes.chunks(PAGE_SIZE as usize) {
             let query = sql_with_list(
                 "SELECT * FROM callers_with_access WHERE key_hash IN ({})",
-                some.iter().map(|hash| hash.0),
+                chunk.iter().map(|hash| hash.0),
             );
             for row in self.fetch_all(query).await? {
                 found.push((rows::hashes(&row)?.0, rows::key(&row)?));
@@ -116,14 +116,14 @@ impl Store {
         with_revoked: bool,
         ListPage { after, part, team, user }: &ListPage,
     ) -> Result<Vec<Key>, StoreError> {
-        let (made, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
-        let in_force = if with_revoked { "" } else { "AND revoked_at IS NULL " };
-        let (named, mut values) = name_filter(part);
-        let of_team = owner_filter("team_id", *team, &mut values) + &owner_filter("user_id", *user, &mut values);
+        let (created_at, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
+        let active_condition = if with_revoked { "" } else { "AND revoked_at IS NULL " };
+        let (name_condition, mut values) = name_filter(part);
+        let team_condition = owner_filter("team_id", *team, &mut values) + &owner_filter("user_id", *user, &mut values);
         let query = keys_where(&format!(
-            "(created_at, id) > ($1, $2) {in_force}{named}{of_team}ORDER BY created_at, id LIMIT $3"
+            "(created_at, id) > ($1, $2) {active_condition}{name_condition}{team_condition}ORDER BY created_at, id LIMIT $3"
         ));
-        let query = query.bind(made).bind(id).bind(u64::from(PAGE_SIZE)).bind_all(values);
+        let query = query.bind(created_at).bind(id).bind(u64::from(PAGE_SIZE)).bind_all(values);
         self.fetch_all(query).await?.iter().map(rows::key).collect()
     }
 
@@ -153,12 +153,12 @@ impl Store {
     pub(in crate::identity) async fn update(
         &self,
         which: &KeyRef,
-        asked: &KeyChange,
+        requested: &KeyChange,
         actor: &Actor,
     ) -> Result<(Key, Vec<KeyHash>), StoreError> {
-        let mut change = self.begin().await?;
-        let (id, hashes) = update_key(&mut change, which, asked, actor).await?;
-        commit(change).await?;
+        let mut tx = self.begin().await?;
+        let (id, hashes) = update_key(&mut tx, which, requested, actor).await?;
+        commit(tx).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, hashes))
     }
 
@@ -170,13 +170,13 @@ impl Store {
         &self,
         which: &KeyRef,
         until_wall_us: u64,
-        once: Option<&IdempotentRequest>,
+        idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<(Key, Secret, Vec<KeyHash>), StoreError> {
         let now = cluster_wall_us();
         let secret = Secret::generate().map_err(StoreError::Random)?;
-        let mut change = self.begin().await?;
-        let row = lock_row(&mut change, which).await?;
+        let mut tx = self.begin().await?;
+        let row = lock_row(&mut tx, which).await?;
         let old = rows::key(&row)?;
         let (hash, before) = rows::hashes(&row)?;
         if old.revoked_at.is_some() {
@@ -194,22 +194,22 @@ impl Store {
             match ends_at.filter(|ends_at| *ends_at > now && until_wall_us > now) {
                 Some(ends_at) => {
                     let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
-                    change.run(keep.bind(before.0).bind(id).bind(ends_at)).await?;
+                    tx.run(keep.bind(before.0).bind(id).bind(ends_at)).await?;
                 }
-                None => outbox::schedule_revocation(&mut change, id, &before, now).await?,
+                None => outbox::schedule_revocation(&mut tx, id, &before, now).await?,
             }
         }
         if until_wall_us <= now {
             let earlier = sql("SELECT key_hash FROM earlier_secrets WHERE key_id = $1").bind(id);
-            for row in change.fetch_all(earlier).await? {
+            for row in tx.fetch_all(earlier).await? {
                 let earlier = KeyHash(row.bytes("key_hash")?);
-                outbox::schedule_revocation(&mut change, id, &earlier, now).await?;
+                outbox::schedule_revocation(&mut tx, id, &earlier, now).await?;
                 hashes.push(earlier);
             }
-            change.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1").bind(id)).await?;
+            tx.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1").bind(id)).await?;
         }
-        outbox::schedule_revocation(&mut change, id, &hash, until_wall_us).await?;
-        change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
+        outbox::schedule_revocation(&mut tx, id, &hash, until_wall_us).await?;
+        tx.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
         let update =
             sql("UPDATE api_keys SET key_hash = $2, key_prefix = $3, previous_hash = $4, previous_until = $5 \
                           WHERE id = $1")
@@ -218,13 +218,13 @@ impl Store {
             .bind(secret.prefix())
             .bind(hash.0)
             .bind(until_wall_us);
-        change.run(update).await?;
+        tx.run(update).await?;
         let same = KeyChange::default().apply_to(&old, now);
-        change.run(metadata(&secret.hash(), &same, version, old.created_at, now)).await?;
-        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
+        tx.run(metadata(&secret.hash(), &same, version, old.created_at, now)).await?;
+        idempotency::record_result(&mut tx, idempotency, &hex::encode(id)).await?;
         let overlap = json!({ "previous_until": until_wall_us });
-        record_audit(&mut change, actor, "key.rotate", id, &old.caller.key_name, &overlap).await?;
-        commit(change).await?;
+        record_audit(&mut tx, actor, "key.rotate", id, &old.caller.key_name, &overlap).await?;
+        commit(tx).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret, hashes))
     }
 
@@ -238,26 +238,26 @@ impl Store {
 
     /// Permanently revokes a key. The operation is idempotent.
     pub(in crate::identity) async fn revoke(&self, id: [u8; 16], actor: &Actor) -> Result<Key, StoreError> {
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let update = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
-        if change.run(update.bind(id).bind(cluster_wall_us())).await? > 0 {
-            let row = single_row(change.fetch_all(key_query(&KeyRef::Id(id))).await?)?;
-            record_audit(&mut change, actor, "key.revoke", id, &row.text("name")?, &json!({})).await?;
+        if tx.run(update.bind(id).bind(cluster_wall_us())).await? > 0 {
+            let row = single_row(tx.fetch_all(key_query(&KeyRef::Id(id))).await?)?;
+            record_audit(&mut tx, actor, "key.revoke", id, &row.text("name")?, &json!({})).await?;
         }
-        commit(change).await?;
+        commit(tx).await?;
         self.get(&KeyRef::Id(id)).await
     }
 
     /// Returns the current limits of a tenant.
-    pub(in crate::identity) async fn tenant_limits(&self, of: Scope) -> Result<Option<TenantLimits>, StoreError> {
-        match of.kind {
-            ScopeKind::Key => match self.get(&KeyRef::Id(of.id)).await {
-                Ok(key) => Ok(Some(key.limits.tenant(of, key.version))),
+    pub(in crate::identity) async fn tenant_limits(&self, tenant: Scope) -> Result<Option<TenantLimits>, StoreError> {
+        match tenant.kind {
+            ScopeKind::Key => match self.get(&KeyRef::Id(tenant.id)).await {
+                Ok(key) => Ok(Some(key.limits.tenant(tenant, key.version))),
                 Err(StoreError::NotFound(_)) => Ok(None),
                 Err(error) => Err(error),
             },
             ScopeKind::User | ScopeKind::Team => {
-                Ok(self.find_owner(of).await?.map(|owner| owner.limits.tenant(of, owner.version)))
+                Ok(self.find_owner(tenant).await?.map(|owner| owner.limits.tenant(tenant, owner.version)))
             }
             ScopeKind::Session => Ok(None),
         }
@@ -266,7 +266,7 @@ impl Store {
 
 /// Inserts a key, given only the hash and the prefix of its secret.
 pub(super) async fn insert_key(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     id: [u8; 16],
     hash: &KeyHash,
     prefix: &str,
@@ -274,9 +274,9 @@ pub(super) async fn insert_key(
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let now = cluster_wall_us();
-    owners_exist(change, new).await?;
+    owners_exist(tx, new).await?;
     let profile = non_empty(&new.profile);
-    let limits = profiles::apply_profile(change, [None, profile], &LimitsChange::default(), new.limits).await?;
+    let limits = profiles::apply_profile(tx, [None, profile], &LimitsChange::default(), new.limits).await?;
     let settings = admin_settings::initial(&new.restrictions(), actor);
     // A key that the node creates for its operator, such as the dev key, has the same standing as a root admin's.
     let creator = new.delegation.creator.or(actor.role()).unwrap_or(Role::RootAdmin);
@@ -301,43 +301,47 @@ pub(super) async fn insert_key(
     .bind(new.suspended_at)
     .bind(non_empty(&new.people_by))
     .bind(non_empty(&new.people_profile));
-    let inserted = change.run(bind_access(insert, &new, &settings)).await;
+    let inserted = tx.run(bind_access(insert, &new, &settings)).await;
     inserted.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
-    change.run(metadata(hash, &new, 1, now, now)).await?;
-    outbox::limits_changed(change, scope(id), 1).await?;
-    record_audit(change, actor, "key.create", id, &new.name, &detail(&new)).await
+    tx.run(metadata(hash, &new, 1, now, now)).await?;
+    outbox::limits_changed(tx, scope(id), 1).await?;
+    record_audit(tx, actor, "key.create", id, &new.name, &detail(&new)).await
 }
 
 /// Updates a key, and returns its ID and the hashes of its secrets.
 pub(super) async fn update_key(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     which: &KeyRef,
-    asked: &KeyChange,
+    requested: &KeyChange,
     actor: &Actor,
 ) -> Result<([u8; 16], Vec<KeyHash>), StoreError> {
     let now = cluster_wall_us();
-    let row = lock_row(change, which).await?;
+    let row = lock_row(tx, which).await?;
     let old = rows::key(&row)?;
     let hashes = rows::hashes(&row)?;
-    check_version(asked.version, old.version)?;
-    let mut new = asked.apply_to(&old, now);
+    check_version(requested.version, old.version)?;
+    let mut new = requested.apply_to(&old, now);
     let profile = non_empty(&new.profile).map(str::to_owned);
     new.limits =
-        profiles::apply_profile(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits)
+        profiles::apply_profile(tx, [old.profile.as_deref(), profile.as_deref()], &requested.limits, old.limits)
             .await?;
-    match asked.expires_at {
+    match requested.expires_at {
         Some(Some(_)) => new.check(now)?,
         _ => new.check_ignoring_expiry()?,
     }
-    owners_exist(change, &new).await?;
+    owners_exist(tx, &new).await?;
     let id = old.caller.key_id;
     if let Some(user) = old.caller.user.filter(|user| new.user != Some(*user)) {
-        admin_settings::check_key_leaves_user(change, user, actor).await?;
+        admin_settings::check_key_leaves_user(tx, user, actor).await?;
     }
-    let was = KeyChange::default().apply_to(&old, now);
-    let restrictions =
-        Update { settings: &old.admin_settings, old: was.restrictions(), new: new.restrictions(), user_role: None };
-    let settings = restrictions.apply(change, actor, |name| asked.sets(name)).await?;
+    let previous = KeyChange::default().apply_to(&old, now);
+    let restrictions = Update {
+        settings: &old.admin_settings,
+        old: previous.restrictions(),
+        new: new.restrictions(),
+        user_role: None,
+    };
+    let settings = restrictions.apply(tx, actor, |name| requested.sets(name)).await?;
     let update = sql("UPDATE api_keys SET name = $2, user_id = $3, team_id = $4, scopes = $5, models = $6, \
                       expires_at = $7, tag = $8, profile = $9, suspended_at = $10, people_by = $11, people_profile = $12, \
                       allowed_ips = $13, admin_settings = $14, creator_role = $15, role_limit = $16, team_fixed = $17, \
@@ -354,20 +358,18 @@ pub(super) async fn update_key(
     .bind(new.suspended_at)
     .bind(non_empty(&new.people_by))
     .bind(non_empty(&new.people_profile));
-    let updated = change.run(bind_access(update, &new, &settings)).await;
+    let updated = tx.run(bind_access(update, &new, &settings)).await;
     updated.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     if old.is_sign_in() && actor.is_admin() {
         // Tokens that were issued before this change must not undo it.
-        change
-            .run(sql("UPDATE api_keys SET claims_after = $2 WHERE id = $1").bind(id).bind(now / 1_000_000 + 1))
-            .await?;
+        tx.run(sql("UPDATE api_keys SET claims_after = $2 WHERE id = $1").bind(id).bind(now / 1_000_000 + 1)).await?;
     }
     let version = old.version + 1;
-    change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hashes.0.0)).await?;
-    change.run(metadata(&hashes.0, &new, version, old.created_at, now)).await?;
-    outbox::limits_changed(change, scope(id), version).await?;
-    if !asked.limits.beyond_profile {
-        record_audit(change, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &detail(&was)))
+    tx.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hashes.0.0)).await?;
+    tx.run(metadata(&hashes.0, &new, version, old.created_at, now)).await?;
+    outbox::limits_changed(tx, scope(id), version).await?;
+    if !requested.limits.beyond_profile {
+        record_audit(tx, actor, "key.update", id, &new.name, &audit::with_before(detail(&new), &detail(&previous)))
             .await?;
     }
     Ok((id, [Some(hashes.0), hashes.1].into_iter().flatten().collect()))
@@ -388,25 +390,25 @@ fn bind_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
 
 /// Replaces the hash by which a key is found, with no overlap, and audits it under this action.
 pub(super) async fn replace_hash(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     id: [u8; 16],
     hash: &KeyHash,
     actor: &Actor,
     action: &'static str,
 ) -> Result<(), StoreError> {
     let now = cluster_wall_us();
-    let row = lock_row(change, &KeyRef::Id(id)).await?;
+    let row = lock_row(tx, &KeyRef::Id(id)).await?;
     let key = rows::key(&row)?;
-    change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(rows::hashes(&row)?.0.0)).await?;
-    change.run(sql("UPDATE api_keys SET key_hash = $2 WHERE id = $1").bind(id).bind(hash.0)).await?;
-    change.run(metadata(hash, &KeyChange::default().apply_to(&key, now), key.version + 1, key.created_at, now)).await?;
-    record_audit(change, actor, action, id, &key.caller.key_name, &json!({})).await?;
-    outbox::limits_changed(change, scope(id), key.version + 1).await
+    tx.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(rows::hashes(&row)?.0.0)).await?;
+    tx.run(sql("UPDATE api_keys SET key_hash = $2 WHERE id = $1").bind(id).bind(hash.0)).await?;
+    tx.run(metadata(hash, &KeyChange::default().apply_to(&key, now), key.version + 1, key.created_at, now)).await?;
+    record_audit(tx, actor, action, id, &key.caller.key_name, &json!({})).await?;
+    outbox::limits_changed(tx, scope(id), key.version + 1).await
 }
 
 /// Locks a key's row and returns the key's limits.
-pub(super) async fn load_limits(change: &mut DbTransaction, id: [u8; 16]) -> Result<Limits, StoreError> {
-    Ok(rows::key(&lock_row(change, &KeyRef::Id(id)).await?)?.limits)
+pub(super) async fn load_limits(tx: &mut DbTransaction, id: [u8; 16]) -> Result<Limits, StoreError> {
+    Ok(rows::key(&lock_row(tx, &KeyRef::Id(id)).await?)?.limits)
 }
 
 fn key_query(which: &KeyRef) -> Query {
@@ -448,26 +450,26 @@ fn single_row(mut rows: Vec<Row>) -> Result<Row, StoreError> {
 }
 
 /// Returns a key's row and locks it until the transaction ends.
-pub(super) async fn lock_row(change: &mut DbTransaction, which: &KeyRef) -> Result<Row, StoreError> {
-    let row = single_row(change.fetch_all(key_query(which)).await?)?;
+pub(super) async fn lock_row(tx: &mut DbTransaction, which: &KeyRef) -> Result<Row, StoreError> {
+    let row = single_row(tx.fetch_all(key_query(which)).await?)?;
     let id: [u8; 16] = row.bytes("id")?;
     // A no-op update locks the row in PostgreSQL. In SQLite, the transaction already holds the write lock.
-    change.run(sql("UPDATE api_keys SET name = name WHERE id = $1").bind(id)).await?;
-    single_row(change.fetch_all(key_query(&KeyRef::Id(id))).await?)
+    tx.run(sql("UPDATE api_keys SET name = name WHERE id = $1").bind(id)).await?;
+    single_row(tx.fetch_all(key_query(&KeyRef::Id(id))).await?)
 }
 
 /// Checks that the key's user, team and end-user profile exist.
-async fn owners_exist(change: &mut DbTransaction, key: &NewKey) -> Result<(), StoreError> {
-    profiles::exists(change, "people_profile", &key.people_profile).await?;
+async fn owners_exist(tx: &mut DbTransaction, key: &NewKey) -> Result<(), StoreError> {
+    profiles::exists(tx, "people_profile", &key.people_profile).await?;
     if let Some(user) = key.user {
         let query = sql("SELECT id FROM users WHERE id = $1 AND disabled_at IS NULL").bind(user);
-        change.fetch_optional(query).await?.ok_or_else(|| {
+        tx.fetch_optional(query).await?.ok_or_else(|| {
             StoreError::invalid("user", "The specified user does not exist. Run `gateway user list` to see all users.")
         })?;
     }
     if let Some(team) = key.team {
         let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
-        change.fetch_optional(query).await?.ok_or_else(|| {
+        tx.fetch_optional(query).await?.ok_or_else(|| {
             StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
         })?;
     }
@@ -492,14 +494,14 @@ fn scope(id: [u8; 16]) -> Scope {
 }
 
 async fn record_audit(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     actor: &Actor,
     action: &'static str,
     id: [u8; 16],
     name: &str,
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {
-    audit::record_event(change, actor, action, Target { kind: "key", id: &hex::encode(id), name }, detail).await
+    audit::record_event(tx, actor, action, Target { kind: "key", id: &hex::encode(id), name }, detail).await
 }
 
 fn detail(key: &NewKey) -> serde_json::Value {

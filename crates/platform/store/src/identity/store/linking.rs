@@ -41,25 +41,25 @@ impl KnownUser {
 
 /// Returns the user that the subject is linked to, even a removed one, and locks its row.
 pub(super) async fn linked_user(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     claims: &FederatedIdentity,
 ) -> Result<Option<KnownUser>, StoreError> {
     for hash in [Some(claims.hash()), claims.former_hash()].into_iter().flatten() {
         let by_subject = sql(
             "UPDATE users SET name = name WHERE sign_in = $1 RETURNING id, role, team_id, claims_after, disabled_at",
         );
-        let mut row = change.fetch_optional(by_subject.bind(hex::encode(hash.0).as_str())).await?;
+        let mut row = tx.fetch_optional(by_subject.bind(hex::encode(hash.0).as_str())).await?;
         if row.is_none() {
             // Earlier releases also linked a token's subject when it differed from the subject of the user's sign-ins.
             let by_token =
                 sql("UPDATE users SET name = name WHERE id = (SELECT user_id FROM api_keys WHERE key_hash = $1 \
                                 AND origin LIKE 'issuer:%') RETURNING id, role, team_id, claims_after, disabled_at");
-            row = change.fetch_optional(by_token.bind(hash.0)).await?;
+            row = tx.fetch_optional(by_token.bind(hash.0)).await?;
         }
         let Some(row) = row else { continue };
         let user = KnownUser::from_row(&row)?;
         if hash != claims.hash() {
-            bind_subject(change, user.id, claims).await?;
+            bind_subject(tx, user.id, claims).await?;
         }
         return Ok(Some(user));
     }
@@ -68,12 +68,12 @@ pub(super) async fn linked_user(
 
 /// Returns the existing user for a sign-in, linking it by email address if that is allowed. `None` means that a new user can be created.
 pub(super) async fn find_or_link(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     claims: &FederatedIdentity,
     teams: &[[u8; 16]],
     actor: &Actor,
 ) -> Result<Option<KnownUser>, StoreError> {
-    let was_removed = match linked_user(change, claims).await? {
+    let was_removed = match linked_user(tx, claims).await? {
         Some(user) if !user.is_removed => return Ok(Some(user)),
         other => other.is_some(),
     };
@@ -83,7 +83,7 @@ pub(super) async fn find_or_link(
     };
     let query = sql("UPDATE users SET name = name WHERE email = $1 AND disabled_at IS NULL \
                      RETURNING id, role, team_id, claims_after, disabled_at, sign_in, email_set_by");
-    let Some(row) = change.fetch_optional(query.bind(email.as_str())).await? else {
+    let Some(row) = tx.fetch_optional(query.bind(email.as_str())).await? else {
         return if claims.may_be_new && !was_removed { Ok(None) } else { Err(unknown.into()) };
     };
     let user = KnownUser::from_row(&row)?;
@@ -110,23 +110,23 @@ pub(super) async fn find_or_link(
                 return Err(unknown.into());
             }
             let release = OwnerChange { email: Some(None), ..OwnerChange::default() };
-            update(change, ScopeKind::User, &OwnerRef::Id(user.id), &release, actor).await?;
+            update(tx, ScopeKind::User, &OwnerRef::Id(user.id), &release, actor).await?;
             return Ok(None);
         }
     }
     let gains_rights = has_other_role || teams.iter().any(|team| Some(*team) != user.team);
-    freeze_keys(change, &user, gains_rights, actor).await?;
-    bind_subject(change, user.id, claims).await?;
+    freeze_keys(tx, &user, gains_rights, actor).await?;
+    bind_subject(tx, user.id, claims).await?;
     let id = hex::encode(user.id);
     let target = Target { kind: "user", id: &id, name: &claims.name };
-    audit::record_event(change, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
+    audit::record_event(tx, actor, "user.link", target, &json!({ "issuer": claims.issuer })).await?;
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
 /// Stores the link. If the subject was linked to a removed user, the link moves to the user that an admin created as a
 /// replacement.
 pub(super) async fn bind_subject(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: [u8; 16],
     claims: &FederatedIdentity,
 ) -> Result<(), StoreError> {
@@ -135,7 +135,7 @@ pub(super) async fn bind_subject(
         "UPDATE users SET sign_in = NULL WHERE sign_in = $2 AND id <> $1",
         "UPDATE users SET sign_in = $2 WHERE id = $1",
     ] {
-        change.run(sql(text).bind(user).bind(subject.as_str())).await?;
+        tx.run(sql(text).bind(user).bind(subject.as_str())).await?;
     }
     Ok(())
 }
@@ -144,31 +144,31 @@ pub(super) async fn bind_subject(
 ///
 /// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
 async fn freeze_keys(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: &KnownUser,
     gains_rights: bool,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    for row in change.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
+    for row in tx.fetch_all(keys_where("user_id = $1 AND revoked_at IS NULL").bind(user.id)).await? {
         let key = rows::key(&row)?;
         if !gains_rights && key.delegation.creator.is_some_and(Role::is_admin) {
             continue;
         }
         let role_limit = key.delegation.with_role_limit(user.role).role_limit;
         let freeze = sql("UPDATE api_keys SET team_id = $2, team_fixed = 1, role_limit = $3 WHERE id = $1");
-        change.run(freeze.bind(key.caller.key_id).bind(key.caller.team).bind(role_limit.map(Role::as_str))).await?;
+        tx.run(freeze.bind(key.caller.key_id).bind(key.caller.team).bind(role_limit.map(Role::as_str))).await?;
         let target = Target { kind: "key", id: &hex::encode(key.caller.key_id), name: &key.caller.key_name };
         let detail = json!({ "team": key.team_name, "role": role_limit.map(Role::as_str) });
-        audit::record_event(change, actor, "key.restrict", target, &detail).await?;
+        audit::record_event(tx, actor, "key.restrict", target, &detail).await?;
     }
-    outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user.id }).await
+    outbox::raise_version(tx, Scope { kind: ScopeKind::User, id: user.id }).await
 }
 
 /// Revokes a sign-in or token key and frees its hash, so that the same subject can get a new key.
-pub(super) async fn retire_key(change: &mut DbTransaction, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
-    replace_hash(change, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
+pub(super) async fn retire_key(tx: &mut DbTransaction, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
+    replace_hash(tx, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
     let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
-    change.run(revoke.bind(id).bind(cluster_wall_us())).await?;
+    tx.run(revoke.bind(id).bind(cluster_wall_us())).await?;
     Ok(())
 }
 
@@ -183,19 +183,19 @@ impl Store {
     /// Removes a user's link, and returns the hashes that caches must drop.
     pub(in crate::identity) async fn unlink(&self, user: &Owner, actor: &Actor) -> Result<Vec<KeyHash>, StoreError> {
         let id = user.scope.id;
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let unlink = sql("UPDATE users SET sign_in = NULL, email_set_by = $2 WHERE id = $1");
-        change.run(unlink.bind(id).bind(actor.stored_role().as_str())).await?;
-        change.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
+        tx.run(unlink.bind(id).bind(actor.stored_role().as_str())).await?;
+        tx.run(sql("DELETE FROM device_sign_ins WHERE user_id = $1").bind(id)).await?;
         let mut hashes = Vec::new();
-        for row in change.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {
+        for row in tx.fetch_all(sql(SIGN_IN_KEYS).bind(id)).await? {
             hashes.push(KeyHash(row.bytes("key_hash")?));
-            retire_key(&mut change, row.bytes("id")?, actor).await?;
+            retire_key(&mut tx, row.bytes("id")?, actor).await?;
         }
-        outbox::raise_version(&mut change, user.scope).await?;
+        outbox::raise_version(&mut tx, user.scope).await?;
         let target = Target { kind: "user", id: &hex::encode(id), name: &user.name };
-        audit::record_event(&mut change, actor, "user.unlink", target, &json!({})).await?;
-        commit(change).await?;
+        audit::record_event(&mut tx, actor, "user.unlink", target, &json!({})).await?;
+        commit(tx).await?;
         Ok(hashes)
     }
 }

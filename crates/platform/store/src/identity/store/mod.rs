@@ -207,8 +207,8 @@ impl From<sqlx::Error> for StoreError {
 fn duplicate_field(error: &sqlx::Error) -> Option<&'static str> {
     let error = error.as_database_error().filter(|error| error.kind() == ErrorKind::UniqueViolation)?;
     // Postgres names the index (users_email), SQLite the column (users.email).
-    let place = error.constraint().map_or_else(|| error.message().to_owned(), str::to_owned);
-    Some(["email", "name"].into_iter().find(|field| place.contains(field)).unwrap_or("id"))
+    let constraint = error.constraint().map_or_else(|| error.message().to_owned(), str::to_owned);
+    Some(["email", "name"].into_iter().find(|field| constraint.contains(field)).unwrap_or("id"))
 }
 
 /// The database-backed store of keys, users and teams.
@@ -235,23 +235,27 @@ impl Store {
     }
 }
 
-/// Returns the cursor after which a page starts. `made` is the query for an item's creation time.
-async fn page_cursor(store: &Store, made: &'static str, after: Option<[u8; 16]>) -> Result<PageCursor, StoreError> {
+/// Returns the cursor after which a page starts. `created_at_sql` is the query for an item's creation time.
+async fn page_cursor(
+    store: &Store,
+    created_at_sql: &'static str,
+    after: Option<[u8; 16]>,
+) -> Result<PageCursor, StoreError> {
     let Some(id) = after else { return Ok(FIRST_CURSOR) };
-    let row = store.database.fetch_optional(sql(made).bind(id)).await?;
+    let row = store.database.fetch_optional(sql(created_at_sql).bind(id)).await?;
     let row =
         row.ok_or_else(|| StoreError::invalid("after", "`after` must be the ID of an item on the previous page."))?;
     Ok((row.unsigned("created_at")?, id))
 }
 
-async fn commit(change: DbTransaction) -> Result<(), StoreError> {
-    change.commit().await.map_err(StoreError::Indeterminate)
+async fn commit(tx: DbTransaction) -> Result<(), StoreError> {
+    tx.commit().await.map_err(StoreError::Indeterminate)
 }
 
 /// Returns an error if an expected version is given and differs from the current version.
-fn check_version(asked: Option<u64>, now: u64) -> Result<(), StoreError> {
-    match asked {
-        Some(version) if version != now => Err(StoreError::Stale { now }),
+fn check_version(expected: Option<u64>, current: u64) -> Result<(), StoreError> {
+    match expected {
+        Some(version) if version != current => Err(StoreError::Stale { now: current }),
         _ => Ok(()),
     }
 }

@@ -35,44 +35,49 @@ fn table(kind: ScopeKind) -> &'static str {
 impl Store {
     pub(in crate::identity) async fn set_model_quotas(
         &self,
-        of: Scope,
+        owner: Scope,
         models: &[String],
-        asked: &LimitsChange,
+        requested: &LimitsChange,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        let table = table(of.kind);
-        let mut change = self.begin().await?;
+        let table = table(owner.kind);
+        let mut tx = self.begin().await?;
         // A no-op update locks the row.
         let lock = dynamic_sql(format!("UPDATE {table} SET name = name WHERE id = $1 RETURNING name, model_quotas"));
-        let row = change.fetch_optional(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(format::kind(of.kind)))?;
+        let row =
+            tx.fetch_optional(lock.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
         let mut all = rows::model_quotas(&row, "")?;
-        let [old, new] = model_quotas::set(&mut all, of, models, asked, wall_us())?;
-        if of.kind != ScopeKind::Team {
-            record_origin(&mut change, of, models, [&old, &new], asked, actor).await?;
+        let [old, new] = model_quotas::set(&mut all, owner, models, requested, wall_us())?;
+        if owner.kind != ScopeKind::Team {
+            record_origin(&mut tx, owner, models, [&old, &new], requested, actor).await?;
         }
         let update = dynamic_sql(format!("UPDATE {table} SET model_quotas = $2 WHERE id = $1"));
-        change.run(update.bind(of.id).bind(model_quotas::encode(&all).as_deref())).await?;
-        outbox::raise_version(&mut change, of).await?;
+        tx.run(update.bind(owner.id).bind(model_quotas::encode(&all).as_deref())).await?;
+        outbox::raise_version(&mut tx, owner).await?;
         let mut detail = audit::with_before(json!({ "models": models, "limits": new }), &json!({ "limits": old }));
         if let Some(before) = detail.get_mut("before") {
             before["models"] = models.into();
         }
-        let target = Target { kind: "quota", id: &format::scope(of), name: &row.text("name")? };
-        audit::record_event(&mut change, actor, "quota.set", target, &detail).await?;
-        commit(change).await
+        let target = Target { kind: "quota", id: &format::scope(owner), name: &row.text("name")? };
+        audit::record_event(&mut tx, actor, "quota.set", target, &detail).await?;
+        commit(tx).await
     }
 
     /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
     pub(in crate::identity) async fn model_quota_owner(
         &self,
-        of: Scope,
+        quota_scope: Scope,
     ) -> Result<Option<ModelQuotaOwner>, StoreError> {
-        let [first, last] = of.owner_ids();
-        let query =
-            dynamic_sql(format!("SELECT id, name, model_quotas FROM {} WHERE id >= $1 AND id <= $2", table(of.kind)));
+        let [first, last] = quota_scope.owner_ids();
+        let query = dynamic_sql(format!(
+            "SELECT id, name, model_quotas FROM {} WHERE id >= $1 AND id <= $2",
+            table(quota_scope.kind)
+        ));
         for row in self.fetch_all(query.bind(first).bind(last)).await? {
-            let scope = Scope { kind: of.kind, id: row.bytes("id")? };
-            if let Some(group) = rows::model_quotas(&row, "")?.into_iter().find(|group| group.scope(scope) == of) {
+            let scope = Scope { kind: quota_scope.kind, id: row.bytes("id")? };
+            if let Some(group) =
+                rows::model_quotas(&row, "")?.into_iter().find(|group| group.scope(scope) == quota_scope)
+            {
                 return Ok(Some(ModelQuotaOwner { scope, name: row.text("name")?, models: group.models }));
             }
         }
@@ -82,18 +87,17 @@ impl Store {
 
 /// Records an admin's quotas for a group of models, and rejects a lead's change that loosens them.
 async fn record_origin(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     owner: Scope,
     models: &[String],
     [old, new]: [&Limits; 2],
-    asked: &LimitsChange,
+    requested: &LimitsChange,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let table = table(owner.kind);
     let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
     let query = dynamic_sql(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
-    let row =
-        change.fetch_optional(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
+    let row = tx.fetch_optional(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
     let mut settings = admin_settings::read(&row, "suspended_at")?;
     let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
     if actor.is_lead() {
@@ -102,8 +106,8 @@ async fn record_origin(
         binding.record_limits(&prefix, old, |_| is_lead);
         binding.check_limits(&prefix, old, new)?;
     }
-    settings.record_limits(&prefix, new, |name| actor.is_admin() && asked.sets(name));
+    settings.record_limits(&prefix, new, |name| actor.is_admin() && requested.sets(name));
     let update = dynamic_sql(format!("UPDATE {table} SET admin_settings = $2 WHERE id = $1"));
-    change.run(update.bind(owner.id).bind(settings.encode().as_str())).await?;
+    tx.run(update.bind(owner.id).bind(settings.encode().as_str())).await?;
     Ok(())
 }

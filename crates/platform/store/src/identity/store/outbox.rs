@@ -30,7 +30,7 @@ pub enum LedgerChange {
     Ended(KeyHash),
 }
 
-pub(super) async fn limits_changed(change: &mut DbTransaction, scope: Scope, version: u64) -> Result<(), StoreError> {
+pub(super) async fn limits_changed(tx: &mut DbTransaction, scope: Scope, version: u64) -> Result<(), StoreError> {
     if version == 1 {
         // A new tenant has no older limits that could be cached.
         return Ok(());
@@ -41,12 +41,12 @@ pub(super) async fn limits_changed(change: &mut DbTransaction, scope: Scope, ver
             .bind(scope.id)
             .bind(version)
             .bind(cluster_wall_us());
-    change.run(insert).await?;
+    tx.run(insert).await?;
     Ok(())
 }
 
 /// Increments the version of a key, user or team, so that every node reloads it.
-pub(super) async fn raise_version(change: &mut DbTransaction, scope: Scope) -> Result<(), StoreError> {
+pub(super) async fn raise_version(tx: &mut DbTransaction, scope: Scope) -> Result<(), StoreError> {
     let raise = sql(match scope.kind {
         ScopeKind::Team => "UPDATE teams SET version = version + 1 WHERE id = $1 RETURNING version",
         ScopeKind::User => "UPDATE users SET version = version + 1 WHERE id = $1 RETURNING version",
@@ -55,14 +55,13 @@ pub(super) async fn raise_version(change: &mut DbTransaction, scope: Scope) -> R
              RETURNING version"
         }
     });
-    let row =
-        change.fetch_optional(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(format::kind(scope.kind)))?;
-    limits_changed(change, scope, row.unsigned("version")?).await
+    let row = tx.fetch_optional(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(format::kind(scope.kind)))?;
+    limits_changed(tx, scope, row.unsigned("version")?).await
 }
 
 /// Schedules the revocation of a secret in the ledger at `due_wall_us`.
 pub(super) async fn schedule_revocation(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     key: [u8; 16],
     hash: &KeyHash,
     due_wall_us: u64,
@@ -73,7 +72,7 @@ pub(super) async fn schedule_revocation(
     .bind(cluster_wall_us())
     .bind(hash.0)
     .bind(due_wall_us);
-    change.run(insert).await?;
+    tx.run(insert).await?;
     Ok(())
 }
 
@@ -90,14 +89,14 @@ impl Store {
         let rows = self.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
-                let what = match row.optional_bytes("key_hash")? {
+                let ledger_change = match row.optional_bytes("key_hash")? {
                     Some(hash) => LedgerChange::Ended(KeyHash(hash)),
                     None => LedgerChange::Limits(Scope {
                         kind: parse_kind(&row.text("scope_kind")?)?,
                         id: row.bytes("scope_id")?,
                     }),
                 };
-                Ok(OutboxRow { id: row.unsigned("id")?, what })
+                Ok(OutboxRow { id: row.unsigned("id")?, what: ledger_change })
             })
             .collect()
     }

@@ -33,21 +33,21 @@ static TEAMS: LazyLock<String> = LazyLock::new(|| {
 
 impl Store {
     /// Returns the names of these keys, users and teams. Scopes without a name are omitted.
-    pub(in crate::identity) async fn names(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
+    pub(in crate::identity) async fn names(&self, scopes: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
         let mut names = BTreeMap::new();
         for (kind, text) in [
             (ScopeKind::Key, "SELECT id, name FROM api_keys WHERE id IN ({})"),
             (ScopeKind::User, "SELECT id, name FROM users WHERE id IN ({})"),
             (ScopeKind::Team, "SELECT id, name FROM teams WHERE id IN ({})"),
         ] {
-            let ids: Vec<_> = of.iter().filter(|scope| scope.kind == kind).map(|scope| scope.id).collect();
+            let ids: Vec<_> = scopes.iter().filter(|scope| scope.kind == kind).map(|scope| scope.id).collect();
             for ids in ids.chunks(PAGE_SIZE as usize) {
                 for row in self.fetch_all(sql_with_list(text, ids.iter().copied())).await? {
                     names.insert(Scope { kind, id: row.bytes("id")? }, row.text("name")?);
                 }
             }
         }
-        for scope in of.iter().filter(|scope| scope.is_per_model()) {
+        for scope in scopes.iter().filter(|scope| scope.is_per_model()) {
             if let Some(owner) = self.model_quota_owner(*scope).await? {
                 names.insert(*scope, format!("{} for {}", owner.name, owner.models.join(", ")));
             }
@@ -58,48 +58,48 @@ impl Store {
     pub(in crate::identity) async fn create_owner(
         &self,
         new: NewOwner,
-        once: Option<&IdempotentRequest>,
+        idempotency: Option<&IdempotentRequest>,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
         let new = new.validate()?;
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let id = new_id()?;
-        insert(&mut change, id, &new, actor).await?;
-        idempotency::record_result(&mut change, once, &hex::encode(id)).await?;
-        commit(change).await?;
+        insert(&mut tx, id, &new, actor).await?;
+        idempotency::record_result(&mut tx, idempotency, &hex::encode(id)).await?;
+        commit(tx).await?;
         self.owner(new.kind, &OwnerRef::Id(id)).await
     }
 
-    /// Creates all of these users if `is_meant` is set and none of them is rejected. Returns the errors of the rejected
-    /// users with their numbers.
+    /// Creates all of these users if `should_commit` is set and none of them is rejected. Returns the errors of the
+    /// rejected users with their numbers.
     pub(in crate::identity) async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
-        is_meant: bool,
+        should_commit: bool,
         actor: &Actor,
     ) -> Result<Vec<(usize, StoreError)>, StoreError> {
-        let mut change = self.begin().await?;
-        let mut refused = Vec::new();
+        let mut tx = self.begin().await?;
+        let mut rejected = Vec::new();
         for (at, new) in new {
             // Check for conflicts before inserting, because PostgreSQL aborts the transaction when it rejects a row.
             // The check also sees earlier users of this batch, so it finds duplicate names.
-            let made = match new.validate() {
-                Ok(new) => match conflicting_field(&mut change, None, &new).await? {
-                    None => insert(&mut change, new_id()?, &new, actor).await,
+            let result = match new.validate() {
+                Ok(new) => match conflicting_field(&mut tx, None, &new).await? {
+                    None => insert(&mut tx, new_id()?, &new, actor).await,
                     Some(field) => Err(StoreError::duplicate(field, new.kind, &new.name)),
                 },
                 Err(error) => Err(error),
             };
-            match made {
+            match result {
                 Ok(()) => {}
-                Err(error @ (StoreError::Invalid { .. } | StoreError::Conflict { .. })) => refused.push((at, error)),
+                Err(error @ (StoreError::Invalid { .. } | StoreError::Conflict { .. })) => rejected.push((at, error)),
                 Err(error) => return Err(error),
             }
         }
-        if is_meant && refused.is_empty() {
-            commit(change).await?;
+        if should_commit && rejected.is_empty() {
+            commit(tx).await?;
         }
-        Ok(refused)
+        Ok(rejected)
     }
 
     /// Returns the teams to which a user can bill requests, starting with the user's current team.
@@ -115,9 +115,9 @@ impl Store {
         rows::read_owner(kind, &single_row(self.fetch_all(owner_query(kind, which)).await?, kind)?)
     }
 
-    pub(super) async fn find_owner(&self, of: Scope) -> Result<Option<Owner>, StoreError> {
-        let rows = self.fetch_all(owner_query(of.kind, &OwnerRef::Id(of.id))).await?;
-        rows.first().map(|row| rows::read_owner(of.kind, row)).transpose()
+    pub(super) async fn find_owner(&self, scope: Scope) -> Result<Option<Owner>, StoreError> {
+        let rows = self.fetch_all(owner_query(scope.kind, &OwnerRef::Id(scope.id))).await?;
+        rows.first().map(|row| rows::read_owner(scope.kind, row)).transpose()
     }
 
     pub(in crate::identity) async fn owners(
@@ -130,10 +130,10 @@ impl Store {
             _ => "SELECT created_at FROM users WHERE id = $1",
         };
         let (made, id) = page_cursor(self, made, *after).await?;
-        let (named, mut values) = name_filter(part);
-        let of_team = owner_filter(if kind == ScopeKind::Team { "id" } else { "team_id" }, *team, &mut values);
+        let (name_condition, mut values) = name_filter(part);
+        let team_condition = owner_filter(if kind == ScopeKind::Team { "id" } else { "team_id" }, *team, &mut values);
         let query = dynamic_sql(format!(
-            "{} WHERE (created_at, id) > ($1, $2) AND disabled_at IS NULL {named}{of_team}ORDER BY created_at, id LIMIT $3",
+            "{} WHERE (created_at, id) > ($1, $2) AND disabled_at IS NULL {name_condition}{team_condition}ORDER BY created_at, id LIMIT $3",
             select(kind)
         ));
         let rows = self.fetch_all(query.bind(made).bind(id).bind(u64::from(PAGE_SIZE)).bind_all(values)).await?;
@@ -144,12 +144,12 @@ impl Store {
         &self,
         kind: ScopeKind,
         which: &OwnerRef,
-        asked: &OwnerChange,
+        requested: &OwnerChange,
         actor: &Actor,
     ) -> Result<Owner, StoreError> {
-        let mut change = self.begin().await?;
-        let id = update(&mut change, kind, which, asked, actor).await?;
-        commit(change).await?;
+        let mut tx = self.begin().await?;
+        let id = update(&mut tx, kind, which, requested, actor).await?;
+        commit(tx).await?;
         self.owner(kind, &OwnerRef::Id(id)).await
     }
 
@@ -163,26 +163,26 @@ impl Store {
                 "UPDATE users SET disabled_at = $2, email = NULL, version = version + 1 WHERE id = $1 AND disabled_at IS NULL"
             }
         };
-        let mut change = self.begin().await?;
-        if change.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
-            record_audit(&mut change, actor, "remove", scope, name, &json!({})).await?;
+        let mut tx = self.begin().await?;
+        if tx.run(sql(query).bind(scope.id).bind(wall_us())).await? > 0 {
+            record_audit(&mut tx, actor, "remove", scope, name, &json!({})).await?;
         }
-        commit(change).await
+        commit(tx).await
     }
 }
 
 pub(super) async fn insert(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     id: [u8; 16],
     new: &NewOwner,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let scope = Scope { kind: new.kind, id };
-    team_exists(change, new.team).await?;
-    profiles::exists(change, "member_profile", &new.members.profile).await?;
-    free_name(change, new.kind, &new.name).await?;
+    team_exists(tx, new.team).await?;
+    profiles::exists(tx, "member_profile", &new.members.profile).await?;
+    free_name(tx, new.kind, &new.name).await?;
     let profile = non_empty(&new.profile);
-    let limits = profiles::apply_profile(change, [None, profile], &LimitsChange::default(), new.limits).await?;
+    let limits = profiles::apply_profile(tx, [None, profile], &LimitsChange::default(), new.limits).await?;
     let insert = sql(match new.kind {
         ScopeKind::Team => {
             "INSERT INTO teams (id, name, version, created_at, updated_at, profile, suspended_at, tag, member_profile, member_models, \
@@ -200,31 +200,31 @@ pub(super) async fn insert(
         let settings = admin_settings::initial(&new.restrictions(), actor);
         insert = insert.bind(settings.encode().as_str()).bind(actor.stored_role().as_str());
     }
-    change.run(insert).await.map_err(|error| StoreError::for_write(error, new.kind, &new.name))?;
-    set_limits(change, scope, &limits, 1).await?;
-    record_audit(change, actor, "create", scope, &new.name, &detail(new)).await
+    tx.run(insert).await.map_err(|error| StoreError::for_write(error, new.kind, &new.name))?;
+    set_limits(tx, scope, &limits, 1).await?;
+    record_audit(tx, actor, "create", scope, &new.name, &detail(new)).await
 }
 
 /// Updates a user or a team and returns its ID.
 pub(super) async fn update(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     kind: ScopeKind,
     which: &OwnerRef,
-    asked: &OwnerChange,
+    requested: &OwnerChange,
     actor: &Actor,
 ) -> Result<[u8; 16], StoreError> {
-    let old = rows::read_owner(kind, &single_row(change.fetch_all(owner_query(kind, which)).await?, kind)?)?;
-    check_version(asked.version, old.version)?;
-    let was = detail(&old.as_new());
-    let mut new = asked.apply_to(old.as_new(), wall_us());
+    let old = rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, which)).await?, kind)?)?;
+    check_version(requested.version, old.version)?;
+    let previous = detail(&old.as_new());
+    let mut new = requested.apply_to(old.as_new(), wall_us());
     let profile = non_empty(&new.profile).map(str::to_owned);
     new.limits =
-        profiles::apply_profile(change, [old.profile.as_deref(), profile.as_deref()], &asked.limits, old.limits)
+        profiles::apply_profile(tx, [old.profile.as_deref(), profile.as_deref()], &requested.limits, old.limits)
             .await?;
     let new = new.validate()?;
-    team_exists(change, new.team).await?;
-    profiles::exists(change, "member_profile", &new.members.profile).await?;
-    free_name(change, kind, &new.name).await?;
+    team_exists(tx, new.team).await?;
+    profiles::exists(tx, "member_profile", &new.members.profile).await?;
+    free_name(tx, kind, &new.name).await?;
     let update = sql(match kind {
         ScopeKind::Team => {
             "UPDATE teams SET name = $3, updated_at = $4, profile = $5, suspended_at = $6, tag = $7, member_profile = $8, \
@@ -238,27 +238,27 @@ pub(super) async fn update(
     });
     let update = update.bind(old.scope.id).bind(old.version).bind(new.name.as_str()).bind(wall_us());
     let update = update.bind(profile.as_deref()).bind(new.suspended_at).bind(non_empty(&new.tag));
-    let updated = change.run(bind_owner_fields(update, &new)).await;
+    let updated = tx.run(bind_owner_fields(update, &new)).await;
     check_updated(updated.map_err(|error| StoreError::for_write(error, kind, &new.name))?, old.version)?;
     if kind == ScopeKind::User {
-        record_origin(change, &old, &new, asked, actor).await?;
+        record_origin(tx, &old, &new, requested, actor).await?;
     }
-    if asked.team.is_some() && new.team != old.team && !asked.keeps_teams {
-        change.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
+    if requested.team.is_some() && new.team != old.team && !requested.keeps_teams {
+        tx.run(sql("DELETE FROM more_teams WHERE user_id = $1").bind(old.scope.id)).await?;
     }
-    set_limits(change, old.scope, &new.limits, old.version + 1).await?;
-    if !asked.limits.beyond_profile {
-        record_audit(change, actor, "update", old.scope, &new.name, &audit::with_before(detail(&new), &was)).await?;
+    set_limits(tx, old.scope, &new.limits, old.version + 1).await?;
+    if !requested.limits.beyond_profile {
+        record_audit(tx, actor, "update", old.scope, &new.name, &audit::with_before(detail(&new), &previous)).await?;
     }
     Ok(old.scope.id)
 }
 
 /// Stores who set a user's restrictions and email address, and keeps older tokens from undoing an admin's change of role or team.
 async fn record_origin(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     old: &Owner,
     new: &NewOwner,
-    asked: &OwnerChange,
+    requested: &OwnerChange,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let restrictions = Update {
@@ -267,26 +267,21 @@ async fn record_origin(
         new: new.restrictions(),
         user_role: Some(old.role),
     };
-    let settings = restrictions.apply(change, actor, |name| asked.sets(name)).await?;
-    let sets_email = new.email != old.email || asked.email.is_some() && actor.is_admin();
+    let settings = restrictions.apply(tx, actor, |name| requested.sets(name)).await?;
+    let sets_email = new.email != old.email || requested.email.is_some() && actor.is_admin();
     let email_set_by = if sets_email { Some(actor.stored_role()) } else { old.email_set_by };
     let changes_rights = actor.is_admin() && (new.role != old.role || new.team != old.team);
     let update = sql(
         "UPDATE users SET admin_settings = $2, email_set_by = $3, claims_after = coalesce($4, claims_after) WHERE id = $1",
     );
     let update = update.bind(old.scope.id).bind(settings.encode().as_str()).bind(email_set_by.map(Role::as_str));
-    change.run(update.bind(changes_rights.then(|| cluster_wall_us() / 1_000_000 + 1))).await?;
+    tx.run(update.bind(changes_rights.then(|| cluster_wall_us() / 1_000_000 + 1))).await?;
     Ok(())
 }
 
 /// Returns the limits of a user or a team.
-pub(super) async fn load_limits(
-    change: &mut DbTransaction,
-    kind: ScopeKind,
-    id: [u8; 16],
-) -> Result<Limits, StoreError> {
-    Ok(rows::read_owner(kind, &single_row(change.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?
-        .limits)
+pub(super) async fn load_limits(tx: &mut DbTransaction, kind: ScopeKind, id: [u8; 16]) -> Result<Limits, StoreError> {
+    Ok(rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
 }
 
 /// Binds the user-specific or team-specific values after all other values.
@@ -311,26 +306,26 @@ fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
 
 /// Returns the field whose value another user or team already has, if any.
 pub(super) async fn conflicting_field(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     id: Option<[u8; 16]>,
     new: &NewOwner,
 ) -> Result<Option<&'static str>, StoreError> {
     let is_other = |row: Row| row.bytes::<16>("id").map(|other| Some(other) != id);
-    let named = sql(match new.kind {
+    let name_query = sql(match new.kind {
         ScopeKind::Team => "SELECT id FROM teams WHERE name = $1 AND disabled_at IS NULL",
         _ => "SELECT id FROM users WHERE name = $1 AND disabled_at IS NULL",
     });
-    if change.fetch_optional(named.bind(new.name.as_str())).await?.map_or(Ok(false), is_other)? {
+    if tx.fetch_optional(name_query.bind(new.name.as_str())).await?.map_or(Ok(false), is_other)? {
         return Ok(Some("name"));
     }
     let Some(email) = new.email.as_deref() else { return Ok(None) };
-    let addressed = change.fetch_optional(sql("SELECT id FROM users WHERE email = $1").bind(email)).await?;
-    Ok(addressed.map_or(Ok(false), is_other)?.then_some("email"))
+    let email_query = tx.fetch_optional(sql("SELECT id FROM users WHERE email = $1").bind(email)).await?;
+    Ok(email_query.map_or(Ok(false), is_other)?.then_some("email"))
 }
 
 /// Frees a name that belongs to a removed user or team so that it can be reused. The removed owner appears as
 /// `NAME (removed ID)` in reports from then on.
-async fn free_name(change: &mut DbTransaction, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
+async fn free_name(tx: &mut DbTransaction, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
     let (find, rename) = match kind {
         ScopeKind::Team => (
             "SELECT id FROM teams WHERE name = $1 AND disabled_at IS NOT NULL",
@@ -341,10 +336,10 @@ async fn free_name(change: &mut DbTransaction, kind: ScopeKind, name: &str) -> R
             "UPDATE users SET name = $2 WHERE id = $1",
         ),
     };
-    let Some(row) = change.fetch_optional(sql(find).bind(name)).await? else { return Ok(()) };
+    let Some(row) = tx.fetch_optional(sql(find).bind(name)).await? else { return Ok(()) };
     let id: [u8; 16] = row.bytes("id")?;
-    let left = format!("{name} (removed {})", &hex::encode(id)[..8]);
-    change.run(sql(rename).bind(id).bind(left.as_str())).await?;
+    let replacement = format!("{name} (removed {})", &hex::encode(id)[..8]);
+    tx.run(sql(rename).bind(id).bind(replacement.as_str())).await?;
     Ok(())
 }
 
@@ -376,11 +371,10 @@ fn check_updated(rows: u64, version: u64) -> Result<(), StoreError> {
     if rows == 0 { Err(StoreError::Stale { now: version + 1 }) } else { Ok(()) }
 }
 
-async fn team_exists(change: &mut DbTransaction, team: Option<[u8; 16]>) -> Result<(), StoreError> {
+async fn team_exists(tx: &mut DbTransaction, team: Option<[u8; 16]>) -> Result<(), StoreError> {
     let Some(team) = team else { return Ok(()) };
     let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
-    change
-        .fetch_optional(query)
+    tx.fetch_optional(query)
         .await?
         .ok_or_else(|| {
             StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
@@ -388,26 +382,26 @@ async fn team_exists(change: &mut DbTransaction, team: Option<[u8; 16]>) -> Resu
         .map(drop)
 }
 
-async fn set_limits(change: &mut DbTransaction, scope: Scope, limits: &Limits, version: u64) -> Result<(), StoreError> {
+async fn set_limits(tx: &mut DbTransaction, scope: Scope, limits: &Limits, version: u64) -> Result<(), StoreError> {
     let kind = format::kind(scope.kind);
     let delete = sql("DELETE FROM tenant_limits WHERE scope_kind = $1 AND scope_id = $2");
-    change.run(delete.bind(kind).bind(scope.id)).await?;
+    tx.run(delete.bind(kind).bind(scope.id)).await?;
     let insert = insert_sql("tenant_limits", &["scope_kind, scope_id", &LIMIT_COLUMNS].join(", "));
-    change.run(insert.bind(kind).bind(scope.id).bind_all(rows::limit_values(limits))).await?;
-    outbox::limits_changed(change, scope, version).await
+    tx.run(insert.bind(kind).bind(scope.id).bind_all(rows::limit_values(limits))).await?;
+    outbox::limits_changed(tx, scope, version).await
 }
 
 async fn record_audit(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     actor: &Actor,
-    did: &str,
+    action: &str,
     scope: Scope,
     name: &str,
     detail: &Value,
 ) -> Result<(), StoreError> {
     let kind = format::kind(scope.kind);
     let target = Target { kind, id: &hex::encode(scope.id), name };
-    audit::record_event(change, actor, &format!("{kind}.{did}"), target, detail).await
+    audit::record_event(tx, actor, &format!("{kind}.{action}"), target, detail).await
 }
 
 fn detail(new: &NewOwner) -> Value {

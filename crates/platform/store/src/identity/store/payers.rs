@@ -15,24 +15,24 @@ impl Store {
     /// Returns the end user with this name in a key's requests, and creates the user if necessary.
     pub(in crate::identity) async fn ensure_end_user(
         &self,
-        person: Scope,
+        end_user: Scope,
         key: [u8; 16],
         name: &str,
     ) -> Result<Option<Owner>, StoreError> {
-        if let Some(known) = self.find_owner(person).await? {
+        if let Some(known) = self.find_owner(end_user).await? {
             return Ok(Some(known));
         }
-        match self.create_end_user(person, key, name).await {
+        match self.create_end_user(end_user, key, name).await {
             // A conflict means that another request created the user first.
-            Ok(()) | Err(StoreError::Conflict { .. }) => self.find_owner(person).await,
+            Ok(()) | Err(StoreError::Conflict { .. }) => self.find_owner(end_user).await,
             Err(error) => Err(error),
         }
     }
 
-    async fn create_end_user(&self, person: Scope, key: [u8; 16], name: &str) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
+    async fn create_end_user(&self, end_user: Scope, key: [u8; 16], name: &str) -> Result<(), StoreError> {
+        let mut tx = self.begin().await?;
         let of_key = sql("SELECT name, key_prefix, team_id, people_profile FROM api_keys WHERE id = $1").bind(key);
-        let row = change.fetch_optional(of_key).await?.ok_or(StoreError::NotFound("key"))?;
+        let row = tx.fetch_optional(of_key).await?.ok_or(StoreError::NotFound("key"))?;
         let key_name = row.text("name")?;
         // Include the key in the name, so that a request cannot take the name of a regular user.
         let with = |end: &str| format!("{} ({end})", sanitize_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
@@ -41,13 +41,13 @@ impl Store {
             profile: row.optional_text("people_profile")?.unwrap_or_default(),
             ..NewOwner::named(ScopeKind::User, &with(&sanitize_name(&key_name, KEY_CHARS_MAX)))
         };
-        if conflicting_field(&mut change, None, &new).await?.is_some() {
-            new.name = with(&hex::encode(&person.id[..6]));
+        if conflicting_field(&mut tx, None, &new).await?.is_some() {
+            new.name = with(&hex::encode(&end_user.id[..6]));
         }
-        insert(&mut change, person.id, &new.validate()?, &Actor::user(&key_name, &row.text("key_prefix")?)).await?;
+        insert(&mut tx, end_user.id, &new.validate()?, &Actor::user(&key_name, &row.text("key_prefix")?)).await?;
         let origin = format!("key:{}", hex::encode(key));
-        change.run(sql("UPDATE users SET origin = $2 WHERE id = $1").bind(person.id).bind(origin.as_str())).await?;
-        commit(change).await
+        tx.run(sql("UPDATE users SET origin = $2 WHERE id = $1").bind(end_user.id).bind(origin.as_str())).await?;
+        commit(tx).await
     }
 
     /// Returns the team with this name or ID, if this user's key can bill it. A key with an assigned team can bill only
@@ -56,7 +56,7 @@ impl Store {
         &self,
         key: [u8; 16],
         user: [u8; 16],
-        named: &str,
+        name_or_id: &str,
     ) -> Result<Option<Owner>, StoreError> {
         let query = sql("SELECT k.team_id, k.team_fixed, k.fallback_priority, t.name FROM api_keys AS k \
                          LEFT JOIN teams AS t ON t.id = k.team_id WHERE k.id = $1");
@@ -66,7 +66,8 @@ impl Store {
             None if row.optional_unsigned("team_fixed")?.is_some() => Vec::new(),
             None => self.user_teams(user).await?,
         };
-        let Some((id, _)) = teams.into_iter().find(|(id, name)| name == named || hex::encode(id) == named) else {
+        let Some((id, _)) = teams.into_iter().find(|(id, name)| name == name_or_id || hex::encode(id) == name_or_id)
+        else {
             return Ok(None);
         };
         let mut team = self.find_owner(Scope { kind: ScopeKind::Team, id }).await?;

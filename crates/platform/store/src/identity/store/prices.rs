@@ -84,10 +84,10 @@ impl Store {
         let StoredPrice { model, price, valid_from, .. } = new;
         check(model, price)?;
         let now = base::clock::wall_us();
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         if corrects {
             let old = sql("SELECT * FROM prices WHERE provider = '' AND model = $1").bind(model.as_str());
-            let old = change.fetch_all(old).await?;
+            let old = tx.fetch_all(old).await?;
             let old: BTreeMap<u64, Price> =
                 old.iter().map(|row| read(row).map(|old| (old.valid_from, old.price))).collect::<Result<_, _>>()?;
             let insert = sql(
@@ -95,17 +95,17 @@ impl Store {
                               VALUES ($1, $2, $3, $4, $5, 0, 0, $4, '')",
             );
             let insert = insert.bind(now).bind(actor.to_string().as_str()).bind(model.as_str()).bind(*valid_from);
-            change.run(insert.bind(json!(old).to_string().as_str())).await?;
+            tx.run(insert.bind(json!(old).to_string().as_str())).await?;
         }
-        change.run(insert_query(1).bind_all(values(model, price, *valid_from, false))).await?;
+        tx.run(insert_query(1).bind_all(values(model, price, *valid_from, false))).await?;
         let mut detail = json!({ "price": price, "valid_from": valid_from });
         if let Some(before) = before {
             detail["before"] = json!(before);
             detail["before"]["from"] = crate::format::rfc3339(*valid_from).into();
         }
-        audit::record_event(&mut change, actor, "price.set", Target { kind: "price", id: model, name: model }, &detail)
+        audit::record_event(&mut tx, actor, "price.set", Target { kind: "price", id: model, name: model }, &detail)
             .await?;
-        commit(change).await?;
+        commit(tx).await?;
         Ok(corrects.then_some(now))
     }
 
@@ -117,17 +117,17 @@ impl Store {
         actor: &Actor,
     ) -> Result<(), StoreError> {
         prices.iter().try_for_each(|(model, price)| check(model, price))?;
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let all: Vec<_> = prices.iter().collect();
-        for some in all.chunks(PRICES_PER_INSERT) {
-            let values = some.iter().flat_map(|(model, price)| values(model, price, valid_from, true));
-            change.run(insert_query(some.len()).bind_all(values)).await?;
+        for chunk in all.chunks(PRICES_PER_INSERT) {
+            let values = chunk.iter().flat_map(|(model, price)| values(model, price, valid_from, true));
+            tx.run(insert_query(chunk.len()).bind_all(values)).await?;
         }
         let first: Vec<&String> = prices.keys().take(AUDIT_NAMES_MAX).collect();
         let detail = json!({ "prices": prices.len(), "models": first, "valid_from": valid_from });
-        audit::record_event(&mut change, actor, "price.import", Target { kind: "price", id: "", name: "" }, &detail)
+        audit::record_event(&mut tx, actor, "price.import", Target { kind: "price", id: "", name: "" }, &detail)
             .await?;
-        commit(change).await
+        commit(tx).await
     }
 
     /// Returns whether the built-in list prices apply. Until an admin decides, they apply unless an earlier release created a key or a user.
@@ -145,37 +145,37 @@ impl Store {
 
     /// Enables or disables the built-in list prices.
     pub(in crate::identity) async fn set_list_prices(&self, is_enabled: bool, actor: &Actor) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let upsert = sql(
             "INSERT INTO prices (provider, model, valid_from, prompt_nano_usd_per_1k, completion_nano_usd_per_1k, terms) \
                           VALUES ($1, '', 0, 0, 0, $2) ON CONFLICT (provider, model, valid_from) DO UPDATE SET terms = excluded.terms",
         );
-        change.run(upsert.bind(LIST_PRICES).bind(if is_enabled { "enabled" } else { "disabled" })).await?;
+        tx.run(upsert.bind(LIST_PRICES).bind(if is_enabled { "enabled" } else { "disabled" })).await?;
         let target = Target { kind: "price", id: "", name: "" };
-        audit::record_event(&mut change, actor, "price.builtin", target, &json!({ "enabled": is_enabled })).await?;
-        commit(change).await
+        audit::record_event(&mut tx, actor, "price.builtin", target, &json!({ "enabled": is_enabled })).await?;
+        commit(tx).await
     }
 
     /// Deletes all prices of a model.
     pub(in crate::identity) async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
-        let removed = change.run(sql("DELETE FROM prices WHERE provider = '' AND model = $1").bind(model)).await?;
+        let mut tx = self.begin().await?;
+        let removed = tx.run(sql("DELETE FROM prices WHERE provider = '' AND model = $1").bind(model)).await?;
         if removed == 0 {
             return Err(StoreError::NotFound("price"));
         }
         let target = Target { kind: "price", id: model, name: model };
-        audit::record_event(&mut change, actor, "price.remove", target, &json!({})).await?;
-        commit(change).await
+        audit::record_event(&mut tx, actor, "price.remove", target, &json!({})).await?;
+        commit(tx).await
     }
 }
 
 /// Builds a statement that inserts or replaces this number of prices.
 fn insert_query(prices: usize) -> Query {
-    let places = |price: usize| {
-        let places = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));
-        format!("('', {})", places.collect::<Vec<_>>().join(", "))
+    let placeholders = |price: usize| {
+        let placeholders = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));
+        format!("('', {})", placeholders.collect::<Vec<_>>().join(", "))
     };
-    let rows = (0..prices).map(places).collect::<Vec<_>>().join(", ");
+    let rows = (0..prices).map(placeholders).collect::<Vec<_>>().join(", ");
     let replaced = COLUMNS[2..].iter().map(|column| format!("{column} = excluded.{column}"));
     dynamic_sql(format!(
         "INSERT INTO prices (provider, {}) VALUES {rows} ON CONFLICT (provider, model, valid_from) DO UPDATE SET {}",

@@ -34,7 +34,7 @@ pub struct Profile {
     pub had_by: [u64; 3],
 }
 
-/// The queries that count the keys, users and teams with a profile, in the order of [`Profile::had_by`].
+/// The queries that count the keys, users and teams with a profile, in the order of [`Profile::use_counts`].
 const USE_COUNT_SQL: [&str; 3] = [
     "SELECT count(*) AS n FROM api_keys WHERE profile = $1 AND revoked_at IS NULL",
     "SELECT count(*) AS n FROM users WHERE profile = $1 AND disabled_at IS NULL",
@@ -49,8 +49,8 @@ impl Store {
             self.fetch_all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await?
         {
             let (name, limits, version) = read(&row)?;
-            let mut had_by = [0; 3];
-            for (count, text) in had_by.iter_mut().zip(USE_COUNT_SQL) {
+            let mut use_counts = [0; 3];
+            for (count, text) in use_counts.iter_mut().zip(USE_COUNT_SQL) {
                 let row = self.database.fetch_optional(sql(text).bind(name.as_str())).await?;
                 *count = row.map_or(Ok(0), |row| row.unsigned("n"))?;
             }
@@ -59,7 +59,7 @@ impl Store {
                 limits,
                 allowed_ips: rows::allowed_ips(&row, "allowed_ips")?,
                 version,
-                had_by,
+                had_by: use_counts,
             });
         }
         Ok(profiles)
@@ -70,23 +70,22 @@ impl Store {
     pub(in crate::identity) async fn set_profile(
         &self,
         name: &str,
-        asked: &LimitsChange,
+        requested: &LimitsChange,
         allowed_ips: Option<&AllowedIps>,
         actor: &Actor,
     ) -> Result<(), StoreError> {
         check_name(name)?;
-        if asked.time_zone.is_some() {
+        if requested.time_zone.is_some() {
             return Err(StoreError::invalid(
                 "time_zone",
                 "A profile cannot have a time zone. Set the time zone on the key, user or team instead.",
             ));
         }
-        let mut change = self.begin().await?;
-        let old = find(&mut change, name).await?;
-        let new = asked.apply_to(old.unwrap_or_default());
+        let mut tx = self.begin().await?;
+        let old = find(&mut tx, name).await?;
+        let new = requested.apply_to(old.unwrap_or_default());
         new.check()?;
-        let row =
-            change.fetch_optional(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
+        let row = tx.fetch_optional(sql("SELECT allowed_ips FROM limit_profiles WHERE name = $1").bind(name)).await?;
         let old_ips = row.map(|row| rows::allowed_ips(&row, "allowed_ips")).transpose()?.unwrap_or_default();
         let new_ips = allowed_ips.unwrap_or(&old_ips);
         if !LIMITS.iter().any(|row| sets(&new, row)) && new_ips.is_empty() {
@@ -99,24 +98,24 @@ impl Store {
         let insert = sql("INSERT INTO limit_profiles (name, version, limits, allowed_ips) VALUES ($1, 1, $2, $3) \
                           ON CONFLICT (name) DO UPDATE SET version = limit_profiles.version + 1, limits = excluded.limits, \
                           allowed_ips = excluded.allowed_ips");
-        change.run(insert.bind(name).bind(text.as_str()).bind(new_ips.encode().as_deref())).await?;
+        tx.run(insert.bind(name).bind(text.as_str()).bind(new_ips.encode().as_deref())).await?;
         if let Some(old) = old {
-            propagate_limits(&mut change, name, &old, &new).await?;
+            propagate_limits(&mut tx, name, &old, &new).await?;
         }
         let detail = |limits: &Limits, ips: &AllowedIps| serde_json::json!({ "limits": limits, "allowed_ips": ips });
         let detail = match &old {
             Some(old) => audit::with_before(detail(&new, new_ips), &detail(old, &old_ips)),
             None => detail(&new, new_ips),
         };
-        record_audit(&mut change, actor, "profile.set", name, &detail).await?;
-        commit(change).await
+        record_audit(&mut tx, actor, "profile.set", name, &detail).await?;
+        commit(tx).await
     }
 
     /// Deletes a profile that is not in use.
     pub(in crate::identity) async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         for text in USE_COUNT_SQL {
-            let row = change.fetch_optional(sql(text).bind(name)).await?;
+            let row = tx.fetch_optional(sql(text).bind(name)).await?;
             if row.map_or(Ok(0), |row| row.unsigned("n"))? > 0 {
                 let problem = format!(
                     "Profile \"{name}\" cannot be deleted, because it is in use by API keys, users or teams. First \
@@ -125,59 +124,59 @@ impl Store {
                 return Err(StoreError::Conflict { field: "profile", problem });
             }
         }
-        let of_members =
+        let member_query =
             sql("SELECT id FROM teams WHERE member_profile = $1 AND disabled_at IS NULL LIMIT 1").bind(name);
-        if change.fetch_optional(of_members).await?.is_some() {
+        if tx.fetch_optional(member_query).await?.is_some() {
             let problem = format!(
                 "Profile \"{name}\" is the member profile of a team. Run `gateway team update TEAM --member-profile \
                  none` before you delete it."
             );
             return Err(StoreError::Conflict { field: "profile", problem });
         }
-        let of_people =
+        let end_user_query =
             sql("SELECT id FROM api_keys WHERE people_profile = $1 AND revoked_at IS NULL LIMIT 1").bind(name);
-        if change.fetch_optional(of_people).await?.is_some() {
+        if tx.fetch_optional(end_user_query).await?.is_some() {
             let problem = format!(
                 "Profile \"{name}\" is the end-user profile of a key. Run `gateway key update KEY --end-user-profile \
                  none` before you delete it."
             );
             return Err(StoreError::Conflict { field: "profile", problem });
         }
-        if change.run(sql("DELETE FROM limit_profiles WHERE name = $1").bind(name)).await? == 0 {
+        if tx.run(sql("DELETE FROM limit_profiles WHERE name = $1").bind(name)).await? == 0 {
             return Err(StoreError::NotFound("profile"));
         }
-        record_audit(&mut change, actor, "profile.remove", name, &serde_json::json!({})).await?;
-        commit(change).await
+        record_audit(&mut tx, actor, "profile.remove", name, &serde_json::json!({})).await?;
+        commit(tx).await
     }
 }
 
 /// Returns the limits that result from an update in which the profile changes from `before` to `after`. The new profile
-/// determines the limits that it sets, and `asked` applies to all other limits.
+/// determines the limits that it sets, and `requested` applies to all other limits.
 pub(super) async fn apply_profile(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     [before, after]: [Option<&str>; 2],
-    asked: &LimitsChange,
-    now: Limits,
+    requested: &LimitsChange,
+    current: Limits,
 ) -> Result<Limits, StoreError> {
-    if asked.beyond_profile {
-        return Ok(asked.apply_to(now));
+    if requested.beyond_profile {
+        return Ok(requested.apply_to(current));
     }
-    let mut own = now;
+    let mut own = current;
     if let Some(before) = before.filter(|before| Some(*before) != after)
-        && let Some(profile) = find(change, before).await?
+        && let Some(profile) = find(tx, before).await?
     {
         own = overlay_limits(&Limits::default(), &profile, own);
     }
-    let Some(name) = after else { return Ok(asked.apply_to(own)) };
+    let Some(name) = after else { return Ok(requested.apply_to(own)) };
     let unknown = || {
         StoreError::invalid(
             "profile",
             format!("Profile \"{name}\" does not exist. Run `gateway profile list` to see all profiles."),
         )
     };
-    let profile = find(change, name).await?.ok_or_else(unknown)?;
+    let profile = find(tx, name).await?.ok_or_else(unknown)?;
     let clash = |(row, value): &(&LimitRow, u64)| sets(&profile, row) && row.get(&profile) != *value;
-    if let Some((row, _)) = asked.entries().find(clash) {
+    if let Some((row, _)) = requested.entries().find(clash) {
         let problem = format!(
             "The limit `{}` is set by profile \"{name}\". Change the limit in the profile, or stop using the profile \
              by setting `profile` to null (CLI: --profile none).",
@@ -186,7 +185,7 @@ pub(super) async fn apply_profile(
         return Err(StoreError::invalid(row.name, problem));
     }
     // If the profile is unchanged, keep the current values, which may include a temporary increase.
-    Ok(overlay_limits(if before == after { &now } else { &profile }, &profile, asked.apply_to(own)))
+    Ok(overlay_limits(if before == after { &current } else { &profile }, &profile, requested.apply_to(own)))
 }
 
 /// Returns whether a profile sets this limit.
@@ -208,9 +207,9 @@ fn overlay_limits(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     limits
 }
 
-pub(super) async fn find(change: &mut DbTransaction, name: &str) -> Result<Option<Limits>, StoreError> {
+pub(super) async fn find(tx: &mut DbTransaction, name: &str) -> Result<Option<Limits>, StoreError> {
     let query = sql("SELECT name, version, limits FROM limit_profiles WHERE name = $1").bind(name);
-    change.fetch_optional(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
+    tx.fetch_optional(query).await?.map(|row| read(&row).map(|(_, limits, _)| limits)).transpose()
 }
 
 fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
@@ -221,8 +220,8 @@ fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
 }
 
 /// Returns an error for `field` if the named profile does not exist. An empty name means no profile.
-pub(super) async fn exists(change: &mut DbTransaction, field: &'static str, name: &str) -> Result<(), StoreError> {
-    if name.is_empty() || find(change, name).await?.is_some() {
+pub(super) async fn exists(tx: &mut DbTransaction, field: &'static str, name: &str) -> Result<(), StoreError> {
+    if name.is_empty() || find(tx, name).await?.is_some() {
         return Ok(());
     }
     Err(StoreError::invalid(
@@ -233,23 +232,18 @@ pub(super) async fn exists(change: &mut DbTransaction, field: &'static str, name
 
 /// Parses a profile's limits from its JSON column.
 pub(super) fn parse_limits(text: &str) -> Option<Limits> {
-    let named: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
+    let values_by_name: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
     let mut limits = Limits::default();
     for row in &LIMITS {
-        row.set(&mut limits, named.get(row.name).and_then(serde_json::Value::as_u64).unwrap_or(0));
+        row.set(&mut limits, values_by_name.get(row.name).and_then(serde_json::Value::as_u64).unwrap_or(0));
     }
-    let soft = named.get("soft_quotas").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
+    let soft = values_by_name.get("soft_quotas").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
     limits.soft_quotas = SoftQuotas::parse(soft.iter().filter_map(serde_json::Value::as_str)).ok()?;
     Some(limits)
 }
 
 /// Copies the limits that a profile sets now, or set before, to all keys, users and teams that use the profile.
-async fn propagate_limits(
-    change: &mut DbTransaction,
-    name: &str,
-    old: &Limits,
-    new: &Limits,
-) -> Result<(), StoreError> {
+async fn propagate_limits(tx: &mut DbTransaction, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
     let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| sets(old, row) || sets(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();
     let others = i64::MAX as u64 & !SoftQuotas::from_kinds(kinds.iter().copied()).bits();
@@ -286,7 +280,7 @@ async fn propagate_limits(
              AND scope_id IN (SELECT id FROM teams WHERE profile = $1 AND disabled_at IS NULL)"
         ),
     ] {
-        change.run(bound(dynamic_sql(text))).await?;
+        tx.run(bound(dynamic_sql(text))).await?;
     }
     // A key can have 100,000 end users, so they get no outbox entries. Nodes reload each end user within
     // `identity.cache_ttl_ms` and pass the new limits to the ledger.
@@ -300,17 +294,17 @@ async fn propagate_limits(
         "INSERT INTO outbox (kind, scope_kind, scope_id, version, created_at) SELECT 'limits', 'team', id, version, $2 \
          FROM teams WHERE profile = $1 AND disabled_at IS NULL",
     ] {
-        change.run(sql(text).bind(name).bind(cluster_wall_us())).await?;
+        tx.run(sql(text).bind(name).bind(cluster_wall_us())).await?;
     }
     Ok(())
 }
 
 async fn record_audit(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     actor: &Actor,
     action: &str,
     name: &str,
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {
-    audit::record_event(change, actor, action, Target { kind: "profile", id: name, name }, detail).await
+    audit::record_event(tx, actor, action, Target { kind: "profile", id: name, name }, detail).await
 }

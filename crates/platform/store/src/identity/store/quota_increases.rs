@@ -34,10 +34,10 @@ pub struct QuotaIncrease {
 
 impl Store {
     /// Returns the temporary quota increases of a key, user or team.
-    pub(in crate::identity) async fn quota_increases(&self, of: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
+    pub(in crate::identity) async fn quota_increases(&self, tenant: Scope) -> Result<Vec<QuotaIncrease>, StoreError> {
         let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                          WHERE scope_kind = $1 AND scope_id = $2 ORDER BY quota");
-        self.fetch_all(query.bind(format::kind(of.kind)).bind(of.id)).await?.iter().map(read).collect()
+        self.fetch_all(query.bind(format::kind(tenant.kind)).bind(tenant.id)).await?.iter().map(read).collect()
     }
 
     /// Returns the temporary quota increases of all keys, users and teams.
@@ -50,18 +50,18 @@ impl Store {
     /// Raises a quota until `ends_at`, replacing any existing increase.
     pub(in crate::identity) async fn grant_increase(
         &self,
-        of: Scope,
+        tenant: Scope,
         quota: QuotaKind,
         amount: u64,
         ends_at: u64,
         actor: &Actor,
     ) -> Result<(), StoreError> {
-        let mut change = self.begin().await?;
-        if let Some(before) = find(&mut change, of, quota).await? {
-            revert_increase(&mut change, &before, actor).await?;
+        let mut tx = self.begin().await?;
+        if let Some(before) = find(&mut tx, tenant, quota).await? {
+            revert_increase(&mut tx, &before, actor).await?;
         }
         if amount > 0 {
-            let now = load_limits(&mut change, of).await?.quota(quota);
+            let now = load_limits(&mut tx, tenant).await?.quota(quota);
             if now == 0 {
                 let problem = format!(
                     "The quota `{}` is not set, so it cannot be temporarily increased. Set the quota first.",
@@ -70,20 +70,20 @@ impl Store {
                 return Err(StoreError::Invalid { field: "quota", problem });
             }
             let raised_to = now.saturating_add(amount);
-            set(&mut change, of, quota, raised_to, actor).await?;
+            set(&mut tx, tenant, quota, raised_to, actor).await?;
             let insert = sql("INSERT INTO extra_limits (scope_kind, scope_id, quota, amount, ends_at, raised_to) \
                               VALUES ($1, $2, $3, $4, $5, $6)")
-            .bind(format::kind(of.kind))
-            .bind(of.id)
+            .bind(format::kind(tenant.kind))
+            .bind(tenant.id)
             .bind(quota_name(quota))
             .bind(amount)
             .bind(ends_at)
             .bind(raised_to);
-            change.run(insert).await?;
+            tx.run(insert).await?;
         }
-        record_audit(&mut change, "extra.give", of, &json!({ quota_name(quota): amount, "until": ends_at }), actor)
+        record_audit(&mut tx, "extra.give", tenant, &json!({ quota_name(quota): amount, "until": ends_at }), actor)
             .await?;
-        commit(change).await
+        commit(tx).await
     }
 
     /// Reverts the expired increases and returns their number.
@@ -92,14 +92,14 @@ impl Store {
             sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits WHERE ends_at <= $1");
         let due: Vec<QuotaIncrease> =
             self.fetch_all(due.bind(now)).await?.iter().map(read).collect::<Result<_, _>>()?;
-        for extra in &due {
-            let mut change = self.begin().await?;
+        for increase in &due {
+            let mut tx = self.begin().await?;
             // Another node may already have reverted the increase.
-            if find(&mut change, extra.scope, extra.quota).await?.as_ref() == Some(extra) {
-                revert_increase(&mut change, extra, actor).await?;
-                let detail = json!({ quota_name(extra.quota): extra.amount });
-                record_audit(&mut change, "extra.end", extra.scope, &detail, actor).await?;
-                commit(change).await?;
+            if find(&mut tx, increase.scope, increase.quota).await?.as_ref() == Some(increase) {
+                revert_increase(&mut tx, increase, actor).await?;
+                let detail = json!({ quota_name(increase.quota): increase.amount });
+                record_audit(&mut tx, "extra.end", increase.scope, &detail, actor).await?;
+                commit(tx).await?;
             }
         }
         Ok(due.len())
@@ -107,56 +107,56 @@ impl Store {
 }
 
 /// Deletes an increase and restores the quota's previous value, unless the quota has been changed since.
-async fn revert_increase(change: &mut DbTransaction, extra: &QuotaIncrease, actor: &Actor) -> Result<(), StoreError> {
+async fn revert_increase(tx: &mut DbTransaction, increase: &QuotaIncrease, actor: &Actor) -> Result<(), StoreError> {
     let delete = sql("DELETE FROM extra_limits WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
-        .bind(format::kind(extra.scope.kind))
-        .bind(extra.scope.id)
-        .bind(quota_name(extra.quota));
-    change.run(delete).await?;
-    let Ok(limits) = load_limits(change, extra.scope).await else { return Ok(()) };
-    if limits.quota(extra.quota) == extra.raised_to {
-        set(change, extra.scope, extra.quota, extra.raised_to.saturating_sub(extra.amount), actor).await?;
+        .bind(format::kind(increase.scope.kind))
+        .bind(increase.scope.id)
+        .bind(quota_name(increase.quota));
+    tx.run(delete).await?;
+    let Ok(limits) = load_limits(tx, increase.scope).await else { return Ok(()) };
+    if limits.quota(increase.quota) == increase.raised_to {
+        set(tx, increase.scope, increase.quota, increase.raised_to.saturating_sub(increase.amount), actor).await?;
     }
     Ok(())
 }
 
 async fn set(
-    change: &mut DbTransaction,
-    of: Scope,
+    tx: &mut DbTransaction,
+    tenant: Scope,
     quota: QuotaKind,
-    most: u64,
+    value: u64,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let mut limits = LimitsChange::default();
-    limits.set(quota_name(quota), Some(most));
+    limits.set(quota_name(quota), Some(value));
     limits.beyond_profile = true;
-    match of.kind {
+    match tenant.kind {
         ScopeKind::Key => {
-            let asked = KeyChange { limits, ..KeyChange::default() };
-            update_key(change, &KeyRef::Id(of.id), &asked, actor).await?;
+            let requested = KeyChange { limits, ..KeyChange::default() };
+            update_key(tx, &KeyRef::Id(tenant.id), &requested, actor).await?;
         }
         kind => {
-            let asked = OwnerChange { limits, ..OwnerChange::default() };
-            update(change, kind, &OwnerRef::Id(of.id), &asked, actor).await?;
+            let requested = OwnerChange { limits, ..OwnerChange::default() };
+            update(tx, kind, &OwnerRef::Id(tenant.id), &requested, actor).await?;
         }
     }
     Ok(())
 }
 
-async fn load_limits(change: &mut DbTransaction, of: Scope) -> Result<Limits, StoreError> {
-    match of.kind {
-        ScopeKind::Key => super::keys::load_limits(change, of.id).await,
-        kind => super::owners::load_limits(change, kind, of.id).await,
+async fn load_limits(tx: &mut DbTransaction, tenant: Scope) -> Result<Limits, StoreError> {
+    match tenant.kind {
+        ScopeKind::Key => super::keys::load_limits(tx, tenant.id).await,
+        kind => super::owners::load_limits(tx, kind, tenant.id).await,
     }
 }
 
-async fn find(change: &mut DbTransaction, of: Scope, quota: QuotaKind) -> Result<Option<QuotaIncrease>, StoreError> {
+async fn find(tx: &mut DbTransaction, tenant: Scope, quota: QuotaKind) -> Result<Option<QuotaIncrease>, StoreError> {
     let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                      WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
-    .bind(format::kind(of.kind))
-    .bind(of.id)
+    .bind(format::kind(tenant.kind))
+    .bind(tenant.id)
     .bind(quota_name(quota));
-    change.fetch_optional(query).await?.as_ref().map(read).transpose()
+    tx.fetch_optional(query).await?.as_ref().map(read).transpose()
 }
 
 fn read(row: &Row) -> Result<QuotaIncrease, StoreError> {
@@ -174,12 +174,12 @@ fn read(row: &Row) -> Result<QuotaIncrease, StoreError> {
 }
 
 async fn record_audit(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     action: &str,
-    of: Scope,
+    tenant: Scope,
     detail: &serde_json::Value,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let scope = format::scope(of);
-    audit::record_event(change, actor, action, Target { kind: "quota", id: &scope, name: &scope }, detail).await
+    let scope = format::scope(tenant);
+    audit::record_event(tx, actor, action, Target { kind: "quota", id: &scope, name: &scope }, detail).await
 }

@@ -38,11 +38,11 @@ pub(in crate::identity) struct KeyMatch {
 
 /// Decodes a key's row for its current or previous secret. Returns `None` if the hash matches neither secret.
 pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreError> {
-    let is = |other: [u8; 32]| bool::from(other.ct_eq(&hash.0));
-    if is(row.bytes("key_hash")?) {
+    let matches_hash = |other: [u8; 32]| bool::from(other.ct_eq(&hash.0));
+    if matches_hash(row.bytes("key_hash")?) {
         return match_with_expiry(row, None).map(Some);
     }
-    if !row.optional_bytes("previous_hash")?.is_some_and(is) {
+    if !row.optional_bytes("previous_hash")?.is_some_and(matches_hash) {
         return Ok(None);
     }
     match_with_expiry(row, Some(row.optional_unsigned("previous_until")?.unwrap_or(1).max(1))).map(Some)
@@ -52,8 +52,8 @@ pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>
 pub(super) fn match_with_expiry(row: &Row, ends_at: Option<u64>) -> Result<KeyMatch, StoreError> {
     let mut record = effective_record(row)?;
     record.expires_at = record.expires_at.into_iter().chain(ends_at).min();
-    let gone = |column| row.optional_unsigned(column).map(|at| at.is_some());
-    Ok(KeyMatch { record, revoked: gone("revoked_at")? || gone("disabled_at")? })
+    let is_set = |column| row.optional_unsigned(column).map(|at| at.is_some());
+    Ok(KeyMatch { record, revoked: is_set("revoked_at")? || is_set("disabled_at")? })
 }
 
 /// Returns the hashes of a key's current and previous secrets.

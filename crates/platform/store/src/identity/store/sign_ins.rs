@@ -20,8 +20,9 @@ use base::clock::cluster_wall_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
 
-/// The most unexpired secrets that a sign-in key has besides its latest two. Each can add one revocation to the Raft log when it signs out,
-/// and a sign-out must always succeed, so the limit is on creating them. Secrets that were signed out count until they expire.
+/// The maximum number of unexpired secrets that a sign-in key has besides its latest two. Each can add one revocation
+/// to the Raft log when it signs out, and a sign-out must always succeed, so the limit is on creating them. Secrets
+/// that were signed out count until they expire.
 const EARLIER_SECRETS_MAX: u64 = 998;
 
 /// The recipient of a sign-in secret.
@@ -37,27 +38,27 @@ impl Store {
     /// Creates or updates the user who signed in. Returns the user and a secret that expires at `ends_at`.
     pub(in crate::identity) async fn sign_in(
         &self,
-        of: &FederatedIdentity,
+        claims: &FederatedIdentity,
         ends_at: u64,
         counts_until: Option<u64>,
     ) -> Result<(Owner, Secret), StoreError> {
-        let actor = of.actor();
-        let mut change = self.begin().await?;
-        let teams = teams(&mut change, of, &actor).await?;
+        let actor = claims.actor();
+        let mut tx = self.begin().await?;
+        let teams = teams(&mut tx, claims, &actor).await?;
         let (ClaimsOutcome::Current(user) | ClaimsOutcome::Outdated(user)) =
-            resolve_user(&mut change, of, &teams, &actor).await?
+            resolve_user(&mut tx, claims, &teams, &actor).await?
         else {
-            commit(change).await?;
+            commit(tx).await?;
             return Err(SignInRejection::NoTeam.into());
         };
         let stopped =
             sql("SELECT id FROM users WHERE id = $1 AND signed_in_until <= $2").bind(user).bind(cluster_wall_us());
-        if change.fetch_optional(stopped).await?.is_some() {
-            outbox::raise_version(&mut change, Scope { kind: ScopeKind::User, id: user }).await?;
+        if tx.fetch_optional(stopped).await?.is_some() {
+            outbox::raise_version(&mut tx, Scope { kind: ScopeKind::User, id: user }).await?;
         }
-        change.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
-        let secret = new_secret(&mut change, user, Holder::Person, of.priority(), ends_at, &actor).await?;
-        commit(change).await?;
+        tx.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
+        let secret = new_secret(&mut tx, user, Holder::Person, claims.priority(), ends_at, &actor).await?;
+        commit(tx).await?;
         Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user)).await?, secret))
     }
 
@@ -88,14 +89,14 @@ impl Store {
         {
             return Ok(None);
         }
-        let mut change = self.begin().await?;
+        let mut tx = self.begin().await?;
         let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at").bind(code);
-        let Some(row) = change.fetch_optional(take).await? else { return Ok(None) };
+        let Some(row) = tx.fetch_optional(take).await? else { return Ok(None) };
         let user = row.bytes("user_id")?;
         let ends_at = row.unsigned("ends_at")?;
-        let secret = new_secret(&mut change, user, Holder::Program, None, ends_at, &Actor::node()).await?;
-        inherit_restrictions(&mut change, user).await?;
-        commit(change).await?;
+        let secret = new_secret(&mut tx, user, Holder::Program, None, ends_at, &Actor::node()).await?;
+        inherit_restrictions(&mut tx, user).await?;
+        commit(tx).await?;
         Ok(Some((secret, ends_at)))
     }
 
@@ -129,27 +130,27 @@ impl Store {
 }
 
 /// Copies the models and the allow-list of a user's sign-in key, if it has any, to the key of the user's programs.
-async fn inherit_restrictions(change: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
+async fn inherit_restrictions(tx: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
     let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
-    let Some(sign_in) = change.fetch_optional(key("sign-in")).await? else { return Ok(()) };
+    let Some(sign_in) = tx.fetch_optional(key("sign-in")).await? else { return Ok(()) };
     let sign_in = rows::key(&sign_in)?;
     if sign_in.caller.models.is_empty() && sign_in.allowed_ips.is_empty() {
         return Ok(());
     }
-    let Some(program) = change.fetch_optional(key("sign-in:program")).await? else { return Ok(()) };
+    let Some(program) = tx.fetch_optional(key("sign-in:program")).await? else { return Ok(()) };
     let program = rows::key(&program)?;
     let models: Vec<String> = sign_in.caller.models.iter().map(str::to_owned).collect();
-    let asked = KeyChange {
+    let requested = KeyChange {
         delegation: (!models.is_empty()).then_some(Delegation { models_bounded: true, ..program.delegation }),
         models: Some(models).filter(|models| !models.is_empty()),
         allowed_ips: Some(sign_in.allowed_ips).filter(|list| !list.is_empty()),
         ..KeyChange::default()
     };
-    update_key(change, &KeyRef::Id(program.caller.key_id), &asked, &Actor::node()).await.map(drop)
+    update_key(tx, &KeyRef::Id(program.caller.key_id), &requested, &Actor::node()).await.map(drop)
 }
 
 async fn new_secret(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     user: [u8; 16],
     holder: Holder,
     priority: Option<Priority>,
@@ -157,7 +158,7 @@ async fn new_secret(
     actor: &Actor,
 ) -> Result<Secret, StoreError> {
     let row = sql("SELECT role, name FROM users WHERE id = $1 AND suspended_at IS NULL AND disabled_at IS NULL");
-    let row = change.fetch_optional(row.bind(user)).await?;
+    let row = tx.fetch_optional(row.bind(user)).await?;
     let row = row.ok_or(SignInRejection::Suspended)?;
     let has_role = rows::optional_role(&row, "role")?.is_some_and(|role| role != Role::GatewayUser);
     let scopes = scopes(|group| match group {
@@ -165,25 +166,25 @@ async fn new_secret(
         RouteGroup::Own => holder == Holder::Person,
         RouteGroup::Chat | RouteGroup::Embeddings | RouteGroup::Images | RouteGroup::Audio | RouteGroup::Models => true,
     })?;
-    let (origin, called) =
+    let (origin, label) =
         if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
     let secret = Secret::generate().map_err(StoreError::Random)?;
-    let members = member_settings(change, Some(user), None).await?;
+    let members = member_settings(tx, Some(user), None).await?;
     let delegation = sign_in_delegation(Delegation::default(), priority);
     let priority = priority.or(members.priority);
     let expires_at = Some(ends_at);
     let known = sql("SELECT id FROM api_keys WHERE user_id = $1 AND origin = $2 AND revoked_at IS NULL");
-    if let Some(known) = change.fetch_optional(known.bind(user).bind(origin)).await? {
-        let asked = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
-        add_secret(change, known.bytes("id")?, &secret, ends_at, &asked, actor).await?;
+    if let Some(known) = tx.fetch_optional(known.bind(user).bind(origin)).await? {
+        let requested = KeyChange { priority, ceiling: priority, scopes: Some(scopes), ..KeyChange::default() };
+        add_secret(tx, known.bytes("id")?, &secret, ends_at, &requested, actor).await?;
         if priority.is_some() {
             let bound = sql("UPDATE api_keys SET fallback_priority = $2 WHERE id = $1").bind(known.bytes::<16>("id")?);
-            change.run(bound.bind(delegation.fallback_priority.map(|priority| u64::from(priority.0)))).await?;
+            tx.run(bound.bind(delegation.fallback_priority.map(|priority| u64::from(priority.0)))).await?;
         }
         return Ok(secret);
     }
     let id = new_id()?;
-    let name = unused_name(change, &format!("{} ({called})", row.text("name")?), id).await?;
+    let name = unused_name(tx, &format!("{} ({label})", row.text("name")?), id).await?;
     let new = NewKey {
         user: Some(user),
         scopes,
@@ -193,25 +194,25 @@ async fn new_secret(
         delegation,
         ..NewKey::named(&name)
     };
-    insert_key(change, id, &secret.hash(), secret.prefix(), &new, actor).await?;
-    change.run(sql("UPDATE api_keys SET origin = $2 WHERE id = $1").bind(id).bind(origin)).await?;
+    insert_key(tx, id, &secret.hash(), secret.prefix(), &new, actor).await?;
+    tx.run(sql("UPDATE api_keys SET origin = $2 WHERE id = $1").bind(id).bind(origin)).await?;
     Ok(secret)
 }
 
 /// Adds a secret to a sign-in key. Unlike a rotation, this sends nothing to the ledger, because each earlier secret
 /// keeps the expiration time that all cached copies already have.
 async fn add_secret(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     id: [u8; 16],
     secret: &Secret,
     ends_at: u64,
-    asked: &KeyChange,
+    requested: &KeyChange,
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let now = cluster_wall_us();
-    let row = lock_row(change, &KeyRef::Id(id)).await?;
+    let row = lock_row(tx, &KeyRef::Id(id)).await?;
     let unexpired = sql("SELECT COUNT(*) AS secrets FROM earlier_secrets WHERE key_id = $1 AND ends_at > $2");
-    if let Some(count) = change.fetch_optional(unexpired.bind(id).bind(now)).await?
+    if let Some(count) = tx.fetch_optional(unexpired.bind(id).bind(now)).await?
         && count.unsigned("secrets")? >= EARLIER_SECRETS_MAX
     {
         return Err(SignInRejection::TooMany.into());
@@ -222,23 +223,23 @@ async fn add_secret(
     let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
     if ends_at < old_end {
         // The key expires with its longest-lived secret, so store this shorter-lived secret as an earlier secret.
-        change.run(keep.bind(secret.hash().0).bind(id).bind(ends_at)).await?;
+        tx.run(keep.bind(secret.hash().0).bind(id).bind(ends_at)).await?;
     } else {
         if let Some(before) = before {
-            change.run(keep.bind(before.0).bind(id).bind(old.previous_until.unwrap_or(0))).await?;
+            tx.run(keep.bind(before.0).bind(id).bind(old.previous_until.unwrap_or(0))).await?;
         }
-        let new = asked.apply_to(&old, now);
-        change.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
+        let new = requested.apply_to(&old, now);
+        tx.run(sql("DELETE FROM token_metadata WHERE token_hash = $1").bind(hash.0)).await?;
         let update = sql(
             "UPDATE api_keys SET key_hash = $2, key_prefix = $3, previous_hash = $4, previous_until = $5, expires_at = $6, \
                           scopes = $7 WHERE id = $1",
         );
         let update =
             update.bind(id).bind(secret.hash().0).bind(secret.prefix()).bind(hash.0).bind(old_end).bind(ends_at);
-        change.run(update.bind(json!(new.scopes.names().collect::<Vec<_>>()).to_string().as_str())).await?;
-        change.run(metadata(&secret.hash(), &new, old.version + 1, old.created_at, now)).await?;
+        tx.run(update.bind(json!(new.scopes.names().collect::<Vec<_>>()).to_string().as_str())).await?;
+        tx.run(metadata(&secret.hash(), &new, old.version + 1, old.created_at, now)).await?;
     }
-    change.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
+    tx.run(sql("DELETE FROM earlier_secrets WHERE key_id = $1 AND ends_at <= $2").bind(id).bind(now)).await?;
     let target = Target { kind: "key", id: &hex::encode(id), name: &old.caller.key_name };
-    audit::record_event(change, actor, "key.sign_in", target, &json!({ "expires_at": ends_at })).await
+    audit::record_event(tx, actor, "key.sign_in", target, &json!({ "expires_at": ends_at })).await
 }

@@ -52,17 +52,17 @@ pub fn dimension_from_number(number: u8) -> Dimension {
 
 impl ReachedLimit {
     /// Creates a limit with a known owner and dimension but an unknown value.
-    pub fn unknown(of: ReachedLimitOwner, dimension: Dimension) -> Self {
-        Self { of, dimension: dimension_number(dimension), most: 0, per_us: 0, is_providers: false }
+    pub fn unknown(owner: ReachedLimitOwner, dimension: Dimension) -> Self {
+        Self { of: owner, dimension: dimension_number(dimension), most: 0, per_us: 0, is_providers: false }
     }
 
     /// Captures a limit of a key, user, team or session.
     pub fn for_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
-        let met = Self::unknown(limits.scope.into(), dimension);
+        let reached = Self::unknown(limits.scope.into(), dimension);
         match dimension {
-            Dimension::Quota(kind) => Self { most: limits.quotas.get(kind).map_or(0, |limit| limit.most), ..met },
-            Dimension::Concurrent => Self { most: limits.concurrent.unwrap_or(0), ..met },
-            _ => met.with_rate(limits.rates()[usize::from(dimension_number(dimension))]),
+            Dimension::Quota(kind) => Self { most: limits.quotas.get(kind).map_or(0, |limit| limit.most), ..reached },
+            Dimension::Concurrent => Self { most: limits.concurrent.unwrap_or(0), ..reached },
+            _ => reached.with_rate(limits.rates()[usize::from(dimension_number(dimension))]),
         }
     }
 
@@ -70,32 +70,34 @@ impl ReachedLimit {
     /// pool has no such limit.
     pub fn for_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
         let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
-        let is_full = pool.common.concurrent.is_some_and(|most| pool.permits_out >= most);
-        let left = |bucket: BucketView| u128::from(bucket.level) * 1_000_000 / u128::from(bucket.limit.burst.max(1));
+        let is_full = pool.common.concurrent.is_some_and(|max| pool.permits_out >= max);
+        let remaining =
+            |bucket: BucketView| u128::from(bucket.level) * 1_000_000 / u128::from(bucket.limit.burst.max(1));
         let tightest = || {
-            let rates = buckets.into_iter().zip(DIMENSIONS).filter_map(|(bucket, rate)| Some((left(bucket?), rate)));
-            let rate = rates.min_by_key(|(left, _)| *left).filter(|_| !is_full);
+            let rates =
+                buckets.into_iter().zip(DIMENSIONS).filter_map(|(bucket, rate)| Some((remaining(bucket?), rate)));
+            let rate = rates.min_by_key(|(remaining, _)| *remaining).filter(|_| !is_full);
             rate.map_or(Dimension::Concurrent, |(_, rate)| rate)
         };
         let dimension = dimension.unwrap_or_else(tightest);
-        let met = Self::unknown(ReachedLimitOwner::Pool(pool.name.clone()), dimension);
+        let reached = Self::unknown(ReachedLimitOwner::Pool(pool.name.clone()), dimension);
         if dimension == Dimension::Concurrent {
-            return Some(Self { most: pool.limits.concurrent?, ..met });
+            return Some(Self { most: pool.limits.concurrent?, ..reached });
         }
-        let place = usize::from(met.dimension);
-        let own = *pool.limits.rates().get(place)?;
-        let providers = pool.provider.limits.rates()[place];
+        let index = usize::from(reached.dimension);
+        let configured = *pool.limits.rates().get(index)?;
+        let providers = pool.provider.limits.rates()[index];
         let is_less = |one: BucketLimit, other: BucketLimit| {
             u128::from(one.rate.units) * u128::from(other.rate.per_us)
                 < u128::from(other.rate.units) * u128::from(one.rate.per_us)
         };
-        let providers = providers.filter(|limit| own.is_none_or(|own| is_less(*limit, own)));
-        Some(Self { is_providers: providers.is_some(), ..met.with_rate(Some(providers.or(own)?)) })
+        let providers = providers.filter(|limit| configured.is_none_or(|configured| is_less(*limit, configured)));
+        Some(Self { is_providers: providers.is_some(), ..reached.with_rate(Some(providers.or(configured)?)) })
     }
 
     fn with_rate(self, limit: Option<BucketLimit>) -> Self {
-        let (most, per_us) = limit.map_or((0, 0), |limit| (limit.rate.units, limit.rate.per_us));
-        Self { most, per_us, ..self }
+        let (max, per_us) = limit.map_or((0, 0), |limit| (limit.rate.units, limit.rate.per_us));
+        Self { most: max, per_us, ..self }
     }
 
     /// Returns the dimension that the limit applies to.

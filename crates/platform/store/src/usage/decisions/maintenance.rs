@@ -28,41 +28,42 @@ pub struct DecisionRetention {
 }
 
 /// Starts the job that deletes decisions beyond their age and size limits. Every node may run it.
-pub fn start_decision_cleanup(jobs: &Jobs, database: Database, kept: DecisionRetention) {
+pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: DecisionRetention) {
     // A starting node has more urgent queries.
     let schedule = Schedule::every(CLEANUP_INTERVAL).first_after(Duration::from_secs(10));
     jobs.schedule(Job::new("decision-retention").needs_database(), schedule, database, move |database| {
         Box::pin(async move {
-            remove(database, kept, base::clock::wall_us()).await?;
+            remove(database, retention, base::clock::wall_us()).await?;
             Ok(())
         })
     });
 }
 
 /// Deletes the pages that exceed the retention limits at the time `wall_us`.
-pub(super) async fn remove(database: &Database, kept: DecisionRetention, wall_us: u64) -> Result<(), sqlx::Error> {
-    let by_age = (wall_us / SLOT_US).saturating_sub(kept.days.saturating_mul(24 * SLOTS_PER_HOUR));
+pub(super) async fn remove(database: &Database, retention: DecisionRetention, wall_us: u64) -> Result<(), sqlx::Error> {
+    let by_age = (wall_us / SLOT_US).saturating_sub(retention.days.saturating_mul(24 * SLOTS_PER_HOUR));
     let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
                      WHERE slot >= $1 GROUP BY slot / 360 ORDER BY 1 DESC");
-    let mut room = kept.bytes;
+    let mut free_bytes = retention.bytes;
     let mut first = by_age;
     for hour in database.fetch_all(hours.bind(by_age)).await? {
-        let begins = hour.unsigned("first")?;
+        let first_slot = hour.unsigned("first")?;
         let bytes = hour.unsigned("bytes")?;
-        if bytes <= room {
-            room -= bytes;
+        if bytes <= free_bytes {
+            free_bytes -= bytes;
             continue;
         }
-        let slots = table::slot_sizes(database, begins..(begins / SLOTS_PER_HOUR + 1) * SLOTS_PER_HOUR).await?;
-        let too_much = slots.iter().rev().find(|slot| room.checked_sub(slot.bytes).map(|left| room = left).is_none());
-        first = too_much.map_or(begins, |slot| slot.number + 1);
+        let slots = table::slot_sizes(database, first_slot..(first_slot / SLOTS_PER_HOUR + 1) * SLOTS_PER_HOUR).await?;
+        let too_much =
+            slots.iter().rev().find(|slot| free_bytes.checked_sub(slot.bytes).map(|left| free_bytes = left).is_none());
+        first = too_much.map_or(first_slot, |slot| slot.number + 1);
         tracing::info!("deleting decision records early because they exceed `usage.decisions_max_mb`");
         break;
     }
-    let some = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
+    let delete = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
                     (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
-    let some = some.bind(first).bind(REMOVED_MAX);
-    while database.run(some.clone()).await? == REMOVED_MAX {}
+    let delete = delete.bind(first).bind(REMOVED_MAX);
+    while database.run(delete.clone()).await? == REMOVED_MAX {}
     Ok(())
 }
 
@@ -81,16 +82,16 @@ impl UnmergedSlots {
     /// Records the number of pages and entries added to each slot.
     pub(in crate::usage) fn record(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
         for (slot, (pages, entries)) in added {
-            let loose = self.0.entry(slot).or_default();
-            *loose = UnmergedSlot { pages: loose.pages + pages, entries: loose.entries + entries, boot_us };
+            let unmerged = self.0.entry(slot).or_default();
+            *unmerged = UnmergedSlot { pages: unmerged.pages + pages, entries: unmerged.entries + entries, boot_us };
         }
     }
 
     /// Merges the pages of the slots that have become idle. After a failure the pages stay unmerged, which only uses
     /// more space.
     pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
-        let quiet: Vec<_> = self.0.extract_if(.., |_, loose| boot_us >= loose.boot_us + QUIET_US).collect();
-        for (slot, UnmergedSlot { pages, entries, .. }) in quiet {
+        let idle: Vec<_> = self.0.extract_if(.., |_, unmerged| boot_us >= unmerged.boot_us + QUIET_US).collect();
+        for (slot, UnmergedSlot { pages, entries, .. }) in idle {
             if pages > 1
                 && entries < pages * MERGE_THRESHOLD
                 && let Err(error) = table::merge(database, node, slot).await

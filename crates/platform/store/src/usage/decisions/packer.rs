@@ -1,7 +1,7 @@
 //! Packs encoded decisions from the journal into pages. This module performs no I/O.
 //!
-//! Packing runs for every request. A head that was seen before is therefore not decoded again, and each request's facts
-//! are copied to the page as raw bytes.
+//! Packing runs for every request. A head that was seen before is therefore not decoded again, and each request's
+//! details are copied to the page as raw bytes.
 
 use super::page::{BINCODE_CONFIG, PAGE_MAX, Page, Record, Request, SLOT_MS, VERSION, arrival_ms, slot_for_request};
 use super::record::{Decision, Head};
@@ -34,7 +34,7 @@ struct BufferedDecision {
     request: [u8; 16],
     call: u8,
     at_us: u64,
-    /// The encoded decision. `facts_at` is the offset of its facts.
+    /// The encoded decision. `details_offset` is the offset of its details.
     bytes: Vec<u8>,
     facts_at: usize,
 }
@@ -75,8 +75,8 @@ impl Packer {
             Some((head, own, length + more))
         });
         match read {
-            Some((head, (request, call, at_us), facts_at)) => {
-                self.gathered.push(BufferedDecision { head, request, call, at_us, bytes, facts_at });
+            Some((head, (request, call, at_us), details_offset)) => {
+                self.gathered.push(BufferedDecision { head, request, call, at_us, bytes, facts_at: details_offset });
             }
             // An unreadable decision must not block the usage records.
             None => tracing::error!("skipped an unreadable decision record in the usage journal"),
@@ -100,27 +100,27 @@ impl Packer {
     pub(super) fn pages(&self) -> Vec<PackedPage> {
         let mut by_slot: BTreeMap<u64, Vec<&BufferedDecision>> = BTreeMap::new();
         self.gathered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
-        let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|some| (*slot, some)));
-        chunks.map(|(slot, some)| PackedPage { slot, entries: some.len(), bytes: self.page(some) }).collect()
+        let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|chunk| (*slot, chunk)));
+        chunks.map(|(slot, chunk)| PackedPage { slot, entries: chunk.len(), bytes: self.page(chunk) }).collect()
     }
 
     /// Returns the index of the head at the start of an encoded decision. A prefix match is sufficient because no
     /// encoded head is a prefix of another.
     fn head(&mut self, bytes: &[u8]) -> Option<usize> {
-        let is_it = |place: &usize| bytes.starts_with(&self.heads[*place].0);
+        let is_match = |index: &usize| bytes.starts_with(&self.heads[*index].0);
         let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;
-        let before = self.gathered.last().map(|last| last.head).filter(is_it);
-        if let Some(place) = before.or_else(|| self.latest.get(key).copied().filter(is_it)) {
-            return Some(place);
+        let before = self.gathered.last().map(|last| last.head).filter(is_match);
+        if let Some(index) = before.or_else(|| self.latest.get(key).copied().filter(is_match)) {
+            return Some(index);
         }
         let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, BINCODE_CONFIG).ok()?;
         let written = Arc::<[u8]>::from(&bytes[..length]);
         let has_key = head.who.key.is_some();
-        let place = intern(&mut self.places, &mut self.heads, written.clone(), || (written, head));
+        let index = intern(&mut self.places, &mut self.heads, written.clone(), || (written, head));
         if has_key {
-            self.latest.insert(*key, place);
+            self.latest.insert(*key, index);
         }
-        Some(place)
+        Some(index)
     }
 
     fn page(&self, decisions: &[&BufferedDecision]) -> Vec<u8> {
@@ -131,7 +131,7 @@ impl Packer {
         for decision in decisions {
             let (_, head) = &self.heads[decision.head];
             let id = &decision.request;
-            let place = *records[decision.head].get_or_insert_with(|| {
+            let index = *records[decision.head].get_or_insert_with(|| {
                 page.records.push(Record {
                     who: head.who,
                     terms: intern(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
@@ -142,7 +142,7 @@ impl Packer {
                 page.records.len() - 1
             });
             let process: [u8; 6] = std::array::from_fn(|at| id[6 + at]);
-            page.records[place].requests.push(Request {
+            page.records[index].requests.push(Request {
                 ms_in_slot: arrival_ms(id) % SLOT_MS,
                 process: match page.processes.last() == Some(&process) {
                     true => page.processes.len() - 1,
@@ -164,12 +164,12 @@ impl Packer {
 
 /// Returns the index of `key` in `list`, appending a new value if the key is absent.
 fn intern<K: Eq + Hash, V>(
-    places: &mut HashMap<K, usize>,
+    indexes: &mut HashMap<K, usize>,
     list: &mut Vec<V>,
     key: K,
     new: impl FnOnce() -> V,
 ) -> usize {
-    *places.entry(key).or_insert_with(|| {
+    *indexes.entry(key).or_insert_with(|| {
         list.push(new());
         list.len() - 1
     })

@@ -117,7 +117,7 @@ impl Slot {
             }
         }
         slot.heads.resize_with(heads.len(), Head::default);
-        heads.into_iter().for_each(|(head, place)| slot.heads[place] = head);
+        heads.into_iter().for_each(|(head, index)| slot.heads[index] = head);
         slot.entries.sort_by_cached_key(|entry| (u128::from_be_bytes(entry.request), entry.call));
         slot.entries.dedup_by_key(|entry| (entry.request, entry.call));
         Some(slot)

@@ -202,10 +202,10 @@ impl Decision {
 
     /// Truncates names and messages that exceed the stored length, because clients control some of them.
     pub fn truncate_texts(&mut self) {
-        let Head { terms, limit, refusal, .. } = &mut self.head;
+        let Head { terms, limit, refusal: rejection, .. } = &mut self.head;
         let names = [&mut terms.model, &mut terms.pool, &mut terms.target].into_iter().flatten();
-        let sentence = refusal.iter_mut().map(|refusal| &mut refusal.sentence);
-        for text in names.chain(sentence).chain(limit.iter_mut().filter_map(|limit| limit.pool_mut())) {
+        let message = rejection.iter_mut().map(|rejection| &mut rejection.sentence);
+        for text in names.chain(message).chain(limit.iter_mut().filter_map(|limit| limit.pool_mut())) {
             if text.len() > TEXT_MAX {
                 *text = text[..text.floor_char_boundary(TEXT_MAX)].into();
             }
@@ -224,7 +224,7 @@ impl CallerIds {
     /// scope.
     pub fn limit_owner(self, limit: Scope) -> Option<Scope> {
         let [first, last] = if limit.is_per_model() { limit.owner_ids() } else { [limit.id; 2] };
-        self.scopes().find(|own| own.kind == limit.kind && (first..=last).contains(&own.id))
+        self.scopes().find(|scope| scope.kind == limit.kind && (first..=last).contains(&scope.id))
     }
 }
 
@@ -232,7 +232,7 @@ impl DecisionDetails {
     /// Returns the number of requests that this decision represents.
     pub fn count(&self) -> u64 {
         match self.end {
-            AttemptEnd::Refused(refused) => refused.more.saturating_add(1),
+            AttemptEnd::Refused(rejection) => rejection.more.saturating_add(1),
             _ => 1,
         }
     }

@@ -22,7 +22,7 @@ pub struct SlotSize {
 
 /// Writes a node's decisions, and returns the number of pages and entries added to each slot.
 pub(in crate::usage) async fn add_decisions(
-    change: &mut DbTransaction,
+    tx: &mut DbTransaction,
     node: u64,
     decisions: &Packer,
 ) -> Result<BTreeMap<u64, (usize, usize)>, sqlx::Error> {
@@ -33,7 +33,7 @@ pub(in crate::usage) async fn add_decisions(
         let insert =
             sql("INSERT INTO decision_pages (slot, node, id, entries, bytes, page) VALUES ($1, $2, $3, $4, $5, $6)");
         let insert = insert.bind(slot).bind(node).bind(id).bind(entries as u64).bind(bytes.len() as u64);
-        change.run(insert.bind(&bytes[..])).await?;
+        tx.run(insert.bind(&bytes[..])).await?;
         let sum = added.entry(slot).or_default();
         *sum = (sum.0 + 1, sum.1 + entries);
     }
@@ -81,9 +81,9 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
 
 /// Merges a node's pages in a slot into as few pages as possible, so that equal decisions share one record.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
-    let mut change = database.begin().await?;
-    let taken = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
-    let Some(slot) = read(&change.fetch_all(taken.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
+    let mut tx = database.begin().await?;
+    let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");
+    let Some(slot) = read(&tx.fetch_all(delete.bind(number).bind(node)).await?)?.pop() else { return Ok(()) };
     let mut entries: Vec<_> = slot.entries.iter().collect();
     entries.sort_by_key(|entry| entry.head);
     let decisions = entries.into_iter().map(|entry| Decision {
@@ -93,6 +93,6 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
         at_us: entry.at_us,
         facts: entry.facts,
     });
-    add_decisions(&mut change, node, &Packer::from_decisions(decisions)).await?;
-    change.commit().await
+    add_decisions(&mut tx, node, &Packer::from_decisions(decisions)).await?;
+    tx.commit().await
 }

@@ -61,10 +61,13 @@ impl SharedAdmission {
             .collect()
     }
 
-    /// Groups the queued requests by pool and by the result of `of`, largest group first.
+    /// Groups the queued requests by pool and by the result of `group_by`, largest group first.
     ///
     /// Each item contains the pool, the grouping value, the number of requests and the longest wait.
-    fn group_queued<T: Ord>(&self, of: impl Fn(Option<Scope>) -> T) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
+    fn group_queued<T: Ord>(
+        &self,
+        group_by: impl Fn(Option<Scope>) -> T,
+    ) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
         let state = self.lock();
         let now_us = clock::boot_us();
         let waiters: Vec<_> = state
@@ -81,7 +84,7 @@ impl SharedAdmission {
         let mut groups: BTreeMap<(Arc<str>, T), (u64, u64)> = BTreeMap::new();
         for (id, caller, since_us) in waiters {
             let Some(pool) = names.get(&id) else { continue };
-            let (requests, longest_us) = groups.entry((pool.clone(), of(caller))).or_default();
+            let (requests, longest_us) = groups.entry((pool.clone(), group_by(caller))).or_default();
             (*requests, *longest_us) = (*requests + 1, now_us.saturating_sub(since_us).max(*longest_us));
         }
         let mut groups: Vec<_> = groups.into_iter().collect();

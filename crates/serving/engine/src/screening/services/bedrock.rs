@@ -27,26 +27,35 @@ enum Action {
     GuardrailIntervened,
 }
 
-pub(super) async fn check(line: ServiceClient<'_>, texts: &[&str], is_answer: bool) -> Result<Vec<Verdict>, Failure> {
-    let [guardrail, version] = [&line.service.guardrail, &line.service.guardrail_version];
+pub(super) async fn check(
+    client: ServiceClient<'_>,
+    texts: &[&str],
+    is_response: bool,
+) -> Result<Vec<Verdict>, Failure> {
+    let [guardrail, version] = [&client.service.guardrail, &client.service.guardrail_version];
     let guardrail = utf8_percent_encode(guardrail, NON_ALPHANUMERIC).to_string().replace("%2D", "-");
     let path = &format!("/guardrail/{guardrail}/version/{version}/apply");
-    let pieces = pack(texts, REQUEST_CHARS_MAX);
-    let source = if is_answer { "OUTPUT" } else { "INPUT" };
-    let questions =
-        pieces.iter().map(|piece| json!({ "source": source, "content": [{ "text": { "text": piece.text } }] }));
-    let asked = questions.map(|question| async move { line.post::<BedrockResponse>(path, &question).await }.boxed());
-    let said = run_concurrently(asked.collect()).await?;
+    let chunks = pack(texts, REQUEST_CHARS_MAX);
+    let source = if is_response { "OUTPUT" } else { "INPUT" };
+    let requests =
+        chunks.iter().map(|chunk| json!({ "source": source, "content": [{ "text": { "text": chunk.text } }] }));
+    let calls = requests.map(|request| async move { client.post::<BedrockResponse>(path, &request).await }.boxed());
+    let response = run_concurrently(calls.collect()).await?;
     let mut masked = BTreeMap::new();
     let mut blocked = Vec::new();
-    for (piece, said) in pieces.iter().zip(&said).filter(|(_, said)| said.action == Action::GuardrailIntervened) {
-        let own: Vec<_> = said.assessments.iter().flat_map(masked_values).collect();
+    for (chunk, response) in
+        chunks.iter().zip(&response).filter(|(_, response)| response.action == Action::GuardrailIntervened)
+    {
+        let masked_in_chunk: Vec<_> = response.assessments.iter().flat_map(masked_values).collect();
         // A masked value that does not occur in any text cannot be redacted, so the text is blocked instead.
         let is_shown = |(value, _): &(&str, _)| !value.is_empty() && texts.iter().any(|text| text.contains(value));
-        if own.is_empty() || !own.iter().all(is_shown) || said.assessments.iter().any(is_blocked) {
-            blocked.push(piece.first);
+        if masked_in_chunk.is_empty()
+            || !masked_in_chunk.iter().all(is_shown)
+            || response.assessments.iter().any(is_blocked)
+        {
+            blocked.push(chunk.first);
         } else {
-            masked.extend(own);
+            masked.extend(masked_in_chunk);
         }
     }
     let verdicts = block_verdicts(texts.len(), blocked.into_iter()).into_iter().zip(texts);

@@ -17,25 +17,25 @@ pub(super) struct TextChunk {
     pub(super) text: String,
 }
 
-/// Splits a text into overlapping parts of at most `most` bytes. Each part then also has at most `most` characters,
-/// however a service counts them.
-pub(super) fn split_overlapping(text: &str, most: usize) -> Vec<&str> {
+/// Splits a text into overlapping parts of at most `bytes_max` bytes. Each part then also has at most `bytes_max`
+/// characters, however a service counts them.
+pub(super) fn split_overlapping(text: &str, bytes_max: usize) -> Vec<&str> {
     let mut all = Vec::new();
     let mut rest = text;
-    while rest.len() > most {
-        all.push(&rest[..rest.floor_char_boundary(most)]);
-        rest = &rest[rest.floor_char_boundary(most - OVERLAP_BYTES)..];
+    while rest.len() > bytes_max {
+        all.push(&rest[..rest.floor_char_boundary(bytes_max)]);
+        rest = &rest[rest.floor_char_boundary(bytes_max - OVERLAP_BYTES)..];
     }
     all.push(rest);
     all
 }
 
-/// Packs all texts into chunks of at most `most` bytes, separated by blank lines.
-pub(super) fn pack(texts: &[&str], most: usize) -> Vec<TextChunk> {
+/// Packs all texts into chunks of at most `bytes_max` bytes, separated by blank lines.
+pub(super) fn pack(texts: &[&str], bytes_max: usize) -> Vec<TextChunk> {
     let mut all: Vec<TextChunk> = Vec::new();
     for (number, text) in texts.iter().enumerate() {
-        for part in split_overlapping(text, most) {
-            match all.last_mut().filter(|last| last.text.len() + 2 + part.len() <= most) {
+        for part in split_overlapping(text, bytes_max) {
+            match all.last_mut().filter(|last| last.text.len() + 2 + part.len() <= bytes_max) {
                 Some(last) => last.text.extend(["\n\n", part]),
                 None => all.push(TextChunk { first: number, text: part.to_owned() }),
             }
@@ -45,8 +45,8 @@ pub(super) fn pack(texts: &[&str], most: usize) -> Vec<TextChunk> {
 }
 
 /// Runs the calls with bounded concurrency and returns their results in order.
-pub(super) async fn run_concurrently<T>(asked: Vec<BoxFuture<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
-    futures_util::stream::iter(asked).buffered(CONCURRENCY_MAX).try_collect().await
+pub(super) async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
+    futures_util::stream::iter(calls).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
 /// Returns a verdict for each of `texts` texts: blocked for the indexes in `blocked`, and clean otherwise.

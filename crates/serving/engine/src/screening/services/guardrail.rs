@@ -66,11 +66,11 @@ enum Action {
 }
 
 pub(super) async fn check(
-    line: ServiceClient<'_>,
+    client: ServiceClient<'_>,
     texts: &[&str],
     source: Source<'_>,
 ) -> Result<Vec<Verdict>, Failure> {
-    let question = GuardrailRequest {
+    let request = GuardrailRequest {
         input_type: if source.is_answer { "response" } else { "request" },
         litellm_call_id: source.request.to_string(),
         litellm_trace_id: None,
@@ -79,28 +79,32 @@ pub(super) async fn check(
         tools: None,
         tool_calls: None,
         structured_messages: None,
-        request_data: if line.service.send_identity {
+        request_data: if client.service.send_identity {
             CallerMetadata::from_source(source)
         } else {
             CallerMetadata::default()
         },
         additional_provider_specific_params: Map::new(),
     };
-    let said: GuardrailResponse = line.post(PATH, &question).await?;
-    Ok(match said.action {
+    let returned: GuardrailResponse = client.post(PATH, &request).await?;
+    Ok(match returned.action {
         Action::Blocked => {
             let others = texts.iter().skip(1).map(|_| Verdict::Clean);
             std::iter::once(Verdict::Blocked).chain(others).collect()
         }
         // LiteLLM accepts modified texts with either action, and treats missing texts as unchanged.
-        Action::None | Action::GuardrailIntervened => match said.texts.filter(|said| !said.is_empty()) {
+        Action::None | Action::GuardrailIntervened => match returned.texts.filter(|returned| !returned.is_empty()) {
             None => vec![Verdict::Clean; texts.len()],
             // A list of the wrong length is rejected later, in the same way for all services.
-            Some(said) => said.into_iter().enumerate().map(|(at, said)| rewrite_verdict(texts.get(at), said)).collect(),
+            Some(returned) => returned
+                .into_iter()
+                .enumerate()
+                .map(|(at, returned)| rewrite_verdict(texts.get(at), returned))
+                .collect(),
         },
     })
 }
 
-fn rewrite_verdict(text: Option<&&str>, said: String) -> Verdict {
-    if text.is_some_and(|&text| text == said) { Verdict::Clean } else { Verdict::Changed(said.into()) }
+fn rewrite_verdict(text: Option<&&str>, returned: String) -> Verdict {
+    if text.is_some_and(|&text| text == returned) { Verdict::Clean } else { Verdict::Changed(returned.into()) }
 }

@@ -168,7 +168,7 @@ impl<'a> Filter<'a> {
     /// verdict.
     fn hash(self, source: Source<'_>) -> Sha256 {
         let service = self.service();
-        let (name, is_answer) = match self {
+        let (name, is_response) = match self {
             Self::Guardrail(_) => ("guardrail", source.is_answer),
             Self::Bedrock(_) => ("bedrock", source.is_answer),
             // These services do not distinguish requests from responses.
@@ -180,7 +180,7 @@ impl<'a> Filter<'a> {
         let caller =
             service.send_identity.then_some([Some(source.caller.key_id), source.caller.user, source.caller.team]);
         // JSON encoding keeps the boundaries between the parts unambiguous, whatever they contain.
-        let settings = serde_json::json!([name, service, is_answer, caller]).to_string();
+        let settings = serde_json::json!([name, service, is_response, caller]).to_string();
         Sha256::new_with_prefix(Sha256::digest(settings))
     }
 }
@@ -207,20 +207,20 @@ impl Services {
 
     /// Returns the model information from `tokligence-names`, or `None` if it does not respond.
     pub async fn names_model(&self, service: &Service) -> Option<NamesModel> {
-        let asked = ServiceClient::new(&self.client, Filter::Names(service), None).send(
+        let call = ServiceClient::new(&self.client, Filter::Names(service), None).send(
             Method::GET,
             "/about",
             bytes::Bytes::new(),
         );
-        tokio::time::timeout(MODEL_INFO_TIMEOUT, asked).await.ok()?.ok()
+        tokio::time::timeout(MODEL_INFO_TIMEOUT, call).await.ok()?.ok()
     }
 
     /// Returns the matches that `tokligence-names` finds in a test text, or `None` if it does not check the whole text
     /// in time.
     pub async fn find_names(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
         let texts = [Text { text, member: "" }];
-        let asked = name_finder::check(ServiceClient::new(&self.client, Filter::Names(service), None), &texts);
-        match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await.ok()?.ok()?.pop()? {
+        let call = name_finder::check(ServiceClient::new(&self.client, Filter::Names(service), None), &texts);
+        match tokio::time::timeout(Duration::from_millis(service.deadline_ms), call).await.ok()?.ok()?.pop()? {
             Verdict::Clean => Some(Arc::default()),
             Verdict::Found(found) => Some(found),
             Verdict::Changed(_) | Verdict::Blocked | Verdict::InPart(_) => None,
@@ -251,24 +251,24 @@ impl Services {
         };
         let hashes: Vec<[u8; 32]> = texts.iter().map(hash).collect();
         let mut verdicts = {
-            let mut kept = self.kept.lock();
+            let mut cache = self.kept.lock();
             let now_us = boot_us();
             let known = |(one, hash): (&Text<'_>, _)| {
-                if one.text.is_empty() { Some(Verdict::Clean) } else { kept.get(hash, now_us) }
+                if one.text.is_empty() { Some(Verdict::Clean) } else { cache.get(hash, now_us) }
             };
             texts.iter().zip(&hashes).map(known).collect::<Vec<_>>()
         };
-        let open: Vec<usize> = (0..texts.len()).filter(|&at| verdicts[at].is_none()).collect();
-        if !open.is_empty() {
-            let asked: Vec<Text<'_>> = open.iter().map(|&at| texts[at]).collect();
-            let said = self.call(filter, &asked, source).await?;
+        let missing: Vec<usize> = (0..texts.len()).filter(|&at| verdicts[at].is_none()).collect();
+        if !missing.is_empty() {
+            let uncached: Vec<Text<'_>> = missing.iter().map(|&at| texts[at]).collect();
+            let fresh = self.call(filter, &uncached, source).await?;
             // If several texts were blocked together, the offending text is unknown, so no verdict can be cached.
-            let is_known = open.len() == 1 || !said.contains(&Verdict::Blocked);
-            let mut kept = self.kept.lock();
+            let is_known = missing.len() == 1 || !fresh.contains(&Verdict::Blocked);
+            let mut cache = self.kept.lock();
             let now_us = boot_us();
-            for (&at, verdict) in open.iter().zip(said) {
+            for (&at, verdict) in missing.iter().zip(fresh) {
                 if is_known && !matches!(verdict, Verdict::InPart(_)) {
-                    kept.put(hashes[at], verdict.clone(), now_us);
+                    cache.put(hashes[at], verdict.clone(), now_us);
                 }
                 verdicts[at] = Some(verdict);
             }
@@ -280,49 +280,49 @@ impl Services {
     async fn call(
         &self,
         filter: Filter<'_>,
-        placed: &[Text<'_>],
+        inputs: &[Text<'_>],
         source: Source<'_>,
     ) -> Result<Vec<Verdict>, GuardrailUnavailable> {
         let service = filter.service();
-        let texts = &placed.iter().map(|one| one.text).collect::<Vec<_>>();
+        let texts = &inputs.iter().map(|one| one.text).collect::<Vec<_>>();
         let health = self.service_health(service);
-        let turn = CallPermit::try_acquire(&health, boot_us()).ok_or(GuardrailUnavailable)?;
+        let permit = CallPermit::try_acquire(&health, boot_us()).ok_or(GuardrailUnavailable)?;
         let identity = self.identity(filter);
-        let line = ServiceClient::new(&self.client, filter, identity.as_deref());
-        let asked = async {
+        let client = ServiceClient::new(&self.client, filter, identity.as_deref());
+        let call = async {
             match filter {
-                Filter::Guardrail(_) => guardrail::check(line, texts, source).await,
-                Filter::Presidio(_) => presidio::check(line, &health, texts).await,
-                Filter::Names(_) => name_finder::check(line, placed).await,
-                Filter::PromptShields(_) => prompt_shields::check(line, texts).await,
-                Filter::Bedrock(_) => bedrock::check(line, texts, source.is_answer).await,
-                Filter::Moderation(_) => moderation::check(line, texts).await,
+                Filter::Guardrail(_) => guardrail::check(client, texts, source).await,
+                Filter::Presidio(_) => presidio::check(client, &health, texts).await,
+                Filter::Names(_) => name_finder::check(client, inputs).await,
+                Filter::PromptShields(_) => prompt_shields::check(client, texts).await,
+                Filter::Bedrock(_) => bedrock::check(client, texts, source.is_answer).await,
+                Filter::Moderation(_) => moderation::check(client, texts).await,
             }
         };
-        let said = match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await {
-            Ok(said) => said.and_then(|said| match said.len() == texts.len() {
-                true => Ok(said),
+        let result = match tokio::time::timeout(Duration::from_millis(service.deadline_ms), call).await {
+            Ok(result) => result.and_then(|result| match result.len() == texts.len() {
+                true => Ok(result),
                 false => Err(Failure::Service("the service returned the wrong number of results".to_owned())),
             }),
             Err(_) => Err(Failure::Service(format!("the service timed out after {} ms", service.deadline_ms))),
         };
         let host =
             || Url::parse(&service.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-        match said {
-            Ok(said) => {
-                if turn.record_outcome(true, boot_us()) {
+        match result {
+            Ok(result) => {
+                if permit.record_outcome(true, boot_us()) {
                     tracing::info!(service = host(), "an external guardrail has recovered");
                 }
-                Ok(said)
+                Ok(result)
             }
             Err(failure) => {
                 // A service that rejects this request's texts may still accept others.
-                let is_news = if failure.is_input_error() {
-                    turn.record_rejection()
+                let should_log = if failure.is_input_error() {
+                    permit.record_rejection()
                 } else {
-                    turn.record_outcome(false, boot_us())
+                    permit.record_outcome(false, boot_us())
                 };
-                if is_news {
+                if should_log {
                     tracing::warn!(service = host(), cause = %failure, "an external guardrail is unavailable");
                 }
                 Err(GuardrailUnavailable)

@@ -25,18 +25,21 @@ struct Moderation {
     flagged: bool,
 }
 
-pub(super) async fn check(line: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+pub(super) async fn check(client: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
     let each = texts
         .iter()
         .enumerate()
         .flat_map(|(at, text)| split_overlapping(text, INPUT_BYTES_MAX).into_iter().map(move |part| (at, part)));
-    let (of, inputs): (Vec<usize>, Vec<&str>) = each.unzip();
-    let questions = inputs.chunks(INPUTS_MAX).map(|inputs| json!({ "model": MODEL, "input": inputs }));
-    let asked = questions.map(|question| async move { line.post::<ModerationResponse>(PATH, &question).await }.boxed());
+    let (text_indexes, inputs): (Vec<usize>, Vec<&str>) = each.unzip();
+    let requests = inputs.chunks(INPUTS_MAX).map(|inputs| json!({ "model": MODEL, "input": inputs }));
+    let calls = requests.map(|request| async move { client.post::<ModerationResponse>(PATH, &request).await }.boxed());
     let results: Vec<Moderation> =
-        run_concurrently(asked.collect()).await?.into_iter().flat_map(|said| said.results).collect();
+        run_concurrently(calls.collect()).await?.into_iter().flat_map(|response| response.results).collect();
     if results.len() != inputs.len() {
         return Err(Failure::Service("the service returned the wrong number of results".to_owned()));
     }
-    Ok(block_verdicts(texts.len(), of.into_iter().zip(results).filter(|(_, result)| result.flagged).map(|(at, _)| at)))
+    Ok(block_verdicts(
+        texts.len(),
+        text_indexes.into_iter().zip(results).filter(|(_, result)| result.flagged).map(|(at, _)| at),
+    ))
 }

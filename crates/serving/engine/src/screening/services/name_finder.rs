@@ -1,4 +1,4 @@
-//! A client for `tokligence-names`, the program in the `names` folder.
+//! A client for `tokligence-names`, the program in `services/name-finder`.
 //!
 //! It uses the Presidio analyzer's API. It remembers the passages that it has already checked, so it is the one that
 //! enforces the limit on new text.
@@ -21,18 +21,18 @@ pub struct NamesModel {
     pub characters_per_second: u64,
 }
 
-pub(super) async fn check(line: ServiceClient<'_>, texts: &[Text<'_>]) -> Result<Vec<Verdict>, Failure> {
-    let service = line.service;
+pub(super) async fn check(client: ServiceClient<'_>, texts: &[Text<'_>]) -> Result<Vec<Verdict>, Failure> {
+    let service = client.service;
     let (texts, members): (Vec<&str>, Vec<&str>) = texts.iter().map(|one| (one.text, one.member)).unzip();
-    let question = json!({
+    let request = json!({
         "text": texts, "members": members, "entities": service.entities,
         "score_threshold": f64::from(service.score_percent_min) / 100.0,
         "new_characters_max": service.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX),
         "beyond": service.beyond.unwrap_or(UnreadablePolicy::Refuse),
     });
-    let said: Vec<Vec<PresidioMatch>> = match line.post(presidio::PATH, &question).await {
+    let response: Vec<Vec<PresidioMatch>> = match client.post(presidio::PATH, &request).await {
         Err(Failure::Status(413)) => return Ok(vec![Verdict::InPart(Box::new(Verdict::Clean)); texts.len()]),
-        said => said?,
+        response => response?,
     };
     let verdict = |(at, mut found): (usize, Vec<PresidioMatch>)| {
         let all = found.len();
@@ -41,5 +41,5 @@ pub(super) async fn check(line: ServiceClient<'_>, texts: &[Text<'_>]) -> Result
         let verdict = presidio::verdict(service, texts.get(at), found)?;
         Ok(if is_whole { verdict } else { Verdict::InPart(Box::new(verdict)) })
     };
-    said.into_iter().enumerate().map(verdict).collect()
+    response.into_iter().enumerate().map(verdict).collect()
 }

@@ -40,34 +40,34 @@ pub(super) struct PresidioMatch {
     score: f64,
 }
 
-pub(super) async fn check(line: ServiceClient<'_>, health: &Health, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+pub(super) async fn check(client: ServiceClient<'_>, health: &Health, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
     if texts.len() == 1 || boot_us() < health.takes_one_until_us.load(Ordering::Relaxed) {
-        return check_each(line, texts).await;
+        return check_each(client, texts).await;
     }
-    match line.post::<Vec<Vec<PresidioMatch>>>(PATH, &analyze_request(line.service, texts)).await {
+    match client.post::<Vec<Vec<PresidioMatch>>>(PATH, &analyze_request(client.service, texts)).await {
         Ok(found) => {
             let found = found.into_iter().enumerate();
-            found.map(|(at, found)| verdict(line.service, texts.get(at), found)).collect()
+            found.map(|(at, found)| verdict(client.service, texts.get(at), found)).collect()
         }
         // This may be an older version, which accepts only one text per request.
         Err(Failure::Status(400 | 500)) => {
-            let said = check_each(line, texts).await?;
+            let verdicts = check_each(client, texts).await?;
             health.takes_one_until_us.store(boot_us() + LIST_RETRY_DELAY_US, Ordering::Relaxed);
-            Ok(said)
+            Ok(verdicts)
         }
         Err(failure) => Err(failure),
     }
 }
 
-async fn check_each(line: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
-    let asked: Vec<_> = texts.iter().map(|text| check_one(line, text)).collect();
-    futures_util::stream::iter(asked).buffered(CONCURRENCY_MAX).try_collect().await
+async fn check_each(client: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+    let calls: Vec<_> = texts.iter().map(|text| check_one(client, text)).collect();
+    futures_util::stream::iter(calls).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
-fn check_one<'a>(line: ServiceClient<'a>, text: &'a str) -> BoxFuture<'a, Result<Verdict, Failure>> {
+fn check_one<'a>(client: ServiceClient<'a>, text: &'a str) -> BoxFuture<'a, Result<Verdict, Failure>> {
     Box::pin(async move {
-        let found = line.post::<Vec<PresidioMatch>>(PATH, &analyze_request(line.service, text)).await?;
-        verdict(line.service, Some(&text), found)
+        let found = client.post::<Vec<PresidioMatch>>(PATH, &analyze_request(client.service, text)).await?;
+        verdict(client.service, Some(&text), found)
     })
 }
 
@@ -104,8 +104,8 @@ pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<Presidi
             return Err(wrong());
         }
         let score_percent = (score * 100.0).round().clamp(0.0, 100.0) as u8;
-        let is_asked = service.entities.is_empty() || service.entities.contains(kind);
-        if is_asked && score_percent >= service.score_percent_min {
+        let is_requested = service.entities.is_empty() || service.entities.contains(kind);
+        if is_requested && score_percent >= service.score_percent_min {
             matches.push(Match { range, kind: kind.as_str().into(), score_percent });
         }
     }

@@ -29,16 +29,17 @@ struct Analysis {
     attack_detected: bool,
 }
 
-pub(super) async fn check(line: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
-    let pieces = pack(texts, PROMPT_CHARS_MAX);
+pub(super) async fn check(client: ServiceClient<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
+    let chunks = pack(texts, PROMPT_CHARS_MAX);
     // Users paste documents into prompts, and tool results can contain prompts, so each chunk is checked as both.
-    let questions = pieces.iter().map(|piece| json!({ "userPrompt": piece.text, "documents": [piece.text] }));
-    let asked = questions.map(|question| async move { line.post::<ShieldResponse>(PATH, &question).await }.boxed());
-    let said = run_concurrently(asked.collect()).await?;
-    let is_attack =
-        |said: &ShieldResponse| said.user_prompt_analysis.attack_detected || said.documents_analysis[0].attack_detected;
+    let requests = chunks.iter().map(|chunk| json!({ "userPrompt": chunk.text, "documents": [chunk.text] }));
+    let calls = requests.map(|request| async move { client.post::<ShieldResponse>(PATH, &request).await }.boxed());
+    let response = run_concurrently(calls.collect()).await?;
+    let is_attack = |response: &ShieldResponse| {
+        response.user_prompt_analysis.attack_detected || response.documents_analysis[0].attack_detected
+    };
     Ok(block_verdicts(
         texts.len(),
-        pieces.iter().zip(&said).filter(|(_, said)| is_attack(said)).map(|(piece, _)| piece.first),
+        chunks.iter().zip(&response).filter(|(_, response)| is_attack(response)).map(|(chunk, _)| chunk.first),
     ))
 }

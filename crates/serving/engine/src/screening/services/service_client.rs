@@ -39,8 +39,8 @@ impl<'a> ServiceClient<'a> {
 
     /// Posts a JSON request and parses the response. `path` is appended to the service's URL unless the URL already
     /// ends with it.
-    pub(super) async fn post<T: DeserializeOwned>(self, path: &str, question: &impl Serialize) -> Result<T, Failure> {
-        let body = serde_json::to_vec(question).map_err(|cause| Failure::Service(cause.to_string()))?;
+    pub(super) async fn post<T: DeserializeOwned>(self, path: &str, request: &impl Serialize) -> Result<T, Failure> {
+        let body = serde_json::to_vec(request).map_err(|cause| Failure::Service(cause.to_string()))?;
         self.send(Method::POST, path, body.into()).await
     }
 
@@ -62,16 +62,16 @@ impl<'a> ServiceClient<'a> {
             (*request.headers_mut(), *request.body_mut()) = (headers.clone(), Some(body.clone().into()));
             request
         };
-        let answer = match self.client.send_side_request(request()).await {
+        let response = match self.client.send_side_request(request()).await {
             // A pooled connection may have just been closed. The request has no side effects, so a retry is safe.
             Err(cause) if !cause.is_connect() => self.client.send_side_request(request()).await,
-            answer => answer,
+            response => response,
         };
-        let answer = answer.map_err(|cause| failed(cause.to_string()))?;
-        if !answer.status().is_success() {
-            return Err(Failure::Status(answer.status().as_u16()));
+        let response = response.map_err(|cause| failed(cause.to_string()))?;
+        if !response.status().is_success() {
+            return Err(Failure::Status(response.status().as_u16()));
         }
-        let body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let body =
             body.map_err(|_| failed("the service's response was interrupted or is larger than 8 MB".to_owned()))?;
         // The serde error is discarded, because it can quote part of the response.
@@ -80,7 +80,7 @@ impl<'a> ServiceClient<'a> {
     }
 
     async fn headers(self, url: &Url, body: &[u8]) -> Result<HeaderMap, Failure> {
-        let unfit = || {
+        let invalid_key = || {
             Failure::Service(
                 "the service's API key contains characters that are not allowed in an HTTP header".to_owned(),
             )
@@ -96,14 +96,14 @@ impl<'a> ServiceClient<'a> {
             let token = identity.token().await.ok_or_else(none)?;
             let signed =
                 SignableRequest { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
-            token.proof.authorize_post(&signed, &mut headers).ok_or_else(unfit)?;
+            token.proof.authorize_post(&signed, &mut headers).ok_or_else(invalid_key)?;
             return Ok(headers);
         }
         let key = gateway_config::Secret::new(&*self.service.key).fetch().await;
         let key = key.map_err(|cause| Failure::Service(format!("cannot read the service's API key: {cause}")))?;
         if !key.is_empty() {
             let (name, before) = self.key;
-            let mut key = HeaderValue::from_str(&format!("{before}{key}")).map_err(|_| unfit())?;
+            let mut key = HeaderValue::from_str(&format!("{before}{key}")).map_err(|_| invalid_key())?;
             key.set_sensitive(true);
             headers.insert(HeaderName::from_static(name), key);
         }

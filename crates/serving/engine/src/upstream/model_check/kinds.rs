@@ -19,15 +19,15 @@ impl Client {
             else {
                 continue;
             };
-            let began = Instant::now();
-            let asked = async {
-                let (answer, _) = self.post(target, &path, (media_type, body)).await.ok()?;
-                answer.status().is_success().then_some(())?;
-                read(answer).await.ok()
+            let started_at = Instant::now();
+            let exchange = async {
+                let (response, _) = self.post(target, &path, (media_type, body)).await.ok()?;
+                response.status().is_success().then_some(())?;
+                read(response).await.ok()
             };
-            if tokio::time::timeout(REQUEST_TIMEOUT / 4, asked).await.ok()?.is_some() {
-                let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-                return Some(ModelCheckResult { call: kind.name, works: true, why: None, took_ms });
+            if tokio::time::timeout(REQUEST_TIMEOUT / 4, exchange).await.ok()?.is_some() {
+                let duration_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                return Some(ModelCheckResult { call: kind.name, works: true, why: None, took_ms: duration_ms });
             }
         }
         None
