@@ -10,6 +10,11 @@ local function format(prompt)
 end
 
 function init(args)
+  -- Without a seed, every run would send the same prompts, and later runs would find their token counts in the cache.
+  local random = assert(io.open("/dev/urandom", "rb"))
+  local first, second, third = random:read(3):byte(1, 3)
+  random:close()
+  math.randomseed(first * 65536 + second * 256 + third)
   head = "POST /v1/chat/completions HTTP/1.1\r\nHost: gateway\r\nContent-Type: application/json\r\n"
     .. "Authorization: Bearer " .. args[1] .. "\r\nContent-Length: "
   prompt_bytes = tonumber(args[2])
