@@ -205,9 +205,9 @@ docs-reference: ## Regenerate the manual's reference pages from the code
 	UPDATE_DOCS=1 $(CARGO) test --workspace --lib --bins --test it -- reference the_manuals_table
 
 screenshots: ## Retake the manual's screenshots of the console
-	PICTURES=$(CURDIR)/target/pictures $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
-	cp target/pictures/now.png docs/images/overview.png
-	cp target/pictures/key.png docs/images/key.png
+	SCREENSHOTS=$(CURDIR)/target/screenshots $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
+	cp target/screenshots/now.png docs/images/overview.png
+	cp target/screenshots/key.png docs/images/key.png
 
 fmt: ## Format the code
 	$(CARGO) fmt --all

@@ -77,7 +77,7 @@ async fn node(dir: std::path::PathBuf, id: u64, addresses: [SocketAddr; NODES]) 
     std::fs::create_dir_all(&dir).unwrap();
     let members = (1..).zip(addresses.iter().map(SocketAddr::to_string)).collect();
     let listen = addresses[usize::try_from(id).unwrap() - 1];
-    let peer = Some(Peer { listen, tls: None, detours: Default::default() });
+    let peer = Some(Peer { listen, tls: None, address_overrides: Default::default() });
     let group = Group::start(Settings { peer, members, ..Settings::new(&dir, id) }, Replica::new()).await.unwrap();
     let journal = Journal::open(&dir.join("usage"), &JournalOptions::default()).unwrap();
     let limits = PoolLimits { tokens: Some(plenty()), ..PoolLimits::default() };
@@ -85,7 +85,7 @@ async fn node(dir: std::path::PathBuf, id: u64, addresses: [SocketAddr; NODES]) 
     let request_max = Duration::from_secs(60);
     let seed = PoolSeed { name: "pool".into(), limits, context: None, request_max, mode, is_target: false };
     let mut options = Options::from_config(&Config::default());
-    (options.node, options.life) = (NodeId(id), incarnation::next(&dir).unwrap());
+    (options.node, options.start_number) = (NodeId(id), incarnation::next(&dir).unwrap());
     (options.pools, options.queue_depth, options.data_dir) = (vec![seed], 100_000, dir);
     Admission::start(group, options, &journal).await.unwrap().0
 }

@@ -17,19 +17,20 @@ pub(crate) struct Biller<'a> {
     pub(crate) target: &'a Target,
     pub(crate) tools: Option<&'a ToolCosts>,
     /// Whether the call has a marketplace price, which covers everything that the supplier does.
-    pub(crate) is_dealt: bool,
+    pub(crate) has_marketplace_price: bool,
 }
 
 impl Biller<'_> {
     /// Returns the call's cost and the details for its usage record.
     pub(crate) fn bill(&self, usage: &Usage) -> (Charge, BillingDetails) {
-        let served_by = usage.served_by.as_deref().filter(|_| !self.is_dealt).map(|model| self.model_price(model));
+        let served_by =
+            usage.served_by.as_deref().filter(|_| !self.has_marketplace_price).map(|model| self.model_price(model));
         let mut total = served_by.as_ref().and_then(Option::as_ref).unwrap_or(self.price).bill(usage, self.terms);
         // The conservative rates are recorded only where they made a difference.
         let recorded = BillingTerms { is_conservative: self.terms.is_conservative && total.is_unpriced, ..self.terms };
-        let mut billed = BillingDetails::from_usage(usage, recorded, self.is_dealt);
+        let mut billed = BillingDetails::from_usage(usage, recorded, self.has_marketplace_price);
         total.is_unpriced |= served_by == Some(None);
-        for call in usage.sub_calls.iter().filter(|_| !self.is_dealt) {
+        for call in usage.sub_calls.iter().filter(|_| !self.has_marketplace_price) {
             let price = match (call.model.as_deref(), call.tool) {
                 (None, None) => Some(self.price.clone()),
                 (model, _) => {

@@ -38,14 +38,14 @@ pub(crate) async fn infer(
     let (mut head, body) = request.into_parts();
     let buyer = app.marketplace.authenticate_buyer(&head.headers)?;
     let found = app.pools.find(buyer.pool()).ok_or_else(|| Error::UnknownModel { model: buyer.pool().to_owned() })?;
-    let limits = app.board.limits(&found.pool.label).unwrap_or(found.pool.limits);
+    let limits = app.limit_status.limits(&found.pool.label).unwrap_or(found.pool.limits);
     context.caller = Some(buyer.caller(&limits));
-    let body = body::collect(&app.bodies, &head.headers, body, context).await?;
+    let body = body::collect(&app.body_limits, &head.headers, body, context).await?;
     let hash = off_reactor(&body, |body| hex::encode(Sha256::digest(body))).await?;
     let (deal, sale) = buyer.accept(&head.headers, &hash, context.arrival.id.0).await?;
     (context.body, context.deal) = (Some(body), Some(deal));
     head.headers.insert(const { HeaderName::from_static("x-tokligence-timeout-ms") }, WAIT_MS);
-    let preempted = sale.ended.clone();
+    let preempted = sale.preempted.clone();
     let request = Box::new(Request::from_parts(head, Body::empty()));
     tokio::select! {
         outcome = pipeline::infer(app, route, Origin::Buyer, request, context) => {
@@ -55,16 +55,16 @@ pub(crate) async fn infer(
             };
             outcome.map(sold).map_err(to_buyer_error)
         }
-        () = preempted.cancelled() => Err(Error::TakenBack),
+        () = preempted.cancelled() => Err(Error::Preempted),
     }
 }
 
 /// Converts a rejection by the pass's budget into `PassSpent`. Other errors are returned unchanged.
 fn to_buyer_error(error: Error) -> Error {
     match error {
-        Error::Refused(
+        Error::Rejected(
             Rejection::Tenant { dimension, .. }
-            | Rejection::Held { dimension, .. }
+            | Rejection::QuotaReserved { dimension, .. }
             | Rejection::NeverFits { dimension, .. },
         ) if dimension == QuotaWindow::Total.budget().dimension() => Error::PassSpent,
         other => other,
@@ -75,7 +75,7 @@ fn to_buyer_error(error: Error) -> Error {
 struct SoldBody {
     /// The inner body, or `None` once the capacity has been reclaimed.
     body: Option<Body>,
-    ended: Pin<Box<WaitForCancellationFutureOwned>>,
+    preempted: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether the response is a stream, in which case the buyer can be told why it ended.
     is_stream: bool,
     _sale: RunningSale,
@@ -83,7 +83,7 @@ struct SoldBody {
 
 impl SoldBody {
     fn new(body: Body, sale: RunningSale, is_stream: bool) -> Self {
-        Self { body: Some(body), ended: Box::pin(sale.ended.clone().cancelled_owned()), is_stream, _sale: sale }
+        Self { body: Some(body), preempted: Box::pin(sale.preempted.clone().cancelled_owned()), is_stream, _sale: sale }
     }
 }
 
@@ -94,7 +94,7 @@ impl http_body::Body for SoldBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         // Dropping the body ends its call.
         if self.body.is_some()
-            && self.ended.as_mut().poll(cx).is_ready()
+            && self.preempted.as_mut().poll(cx).is_ready()
             && self.body.take().is_some()
             && self.is_stream
         {
@@ -104,7 +104,7 @@ impl http_body::Body for SoldBody {
         match &mut self.body {
             Some(body) => Pin::new(body).poll_frame(cx),
             None if is_stream => Poll::Ready(None),
-            None => Poll::Ready(Some(Err(axum::Error::new(Error::TakenBack)))),
+            None => Poll::Ready(Some(Err(axum::Error::new(Error::Preempted)))),
         }
     }
 

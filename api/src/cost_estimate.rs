@@ -32,7 +32,7 @@ const QUOTA_SHARE_DIVISOR: u64 = 8;
 
 /// The estimated tokens and cost of a request at one pool.
 pub(crate) struct CostEstimate {
-    pub(crate) found: ResolvedModel,
+    pub(crate) resolved: ResolvedModel,
     /// The model that the tokens are counted and charged for.
     pub(crate) model: Arc<str>,
     /// The caller's limits that apply to the request, including the limits for this model.
@@ -50,11 +50,11 @@ pub(crate) struct CostEstimate {
     own_price: Option<Box<Price>>,
     /// The amount to reserve: the expected usage for rate limits, and the worst case for hard quotas and budgets.
     pub(crate) spend: Spend,
-    worst: Option<WorstCase>,
+    worst_case: Option<WorstCase>,
     /// The limit that shortened the response: a session limit or the model's context length.
     pub(crate) capped_by: Option<&'static str>,
     /// The size and price of the request according to its entry in the table of endpoint types.
-    pub(crate) of_kind: Option<Box<EndpointEstimate>>,
+    pub(crate) endpoint: Option<Box<EndpointEstimate>>,
     /// The request's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// The limit on provider-run tool calls that is sent to the provider.
@@ -69,23 +69,23 @@ pub(crate) struct CostEstimate {
 #[derive(Clone, Copy, Debug)]
 struct WorstCase {
     /// Whether the worst case is reserved against a token quota.
-    tokens: bool,
+    reserves_tokens: bool,
     /// Whether the worst case is reserved against a budget.
-    money: bool,
+    reserves_budget: bool,
     /// The maximum output tokens per choice.
     output_max: u64,
     /// The part of `output_max` that the client allotted to reasoning. Claude requires a cap above this value.
     reasoning: u64,
     choices: u64,
     /// The output tokens, excluding reasoning, that are enough while other requests have reserved part of the quota.
-    while_held: u64,
+    contended_output: u64,
     /// The highest cost of an input token as a percentage of its price, because the token may be written to a cache.
     prompt_percent: u64,
     /// The request options that raise the price of its tokens.
     options: TokenOptions,
     /// Whether the request has a session budget, which must never be exceeded. The reservation then covers any possible
     /// response.
-    is_hard: bool,
+    has_session_budget: bool,
     /// The reservation for tools without a cap and for referenced files, in nano-USD.
     reserve_nano_usd: u64,
 }
@@ -108,11 +108,11 @@ impl CostEstimate {
 
     /// Returns the pool that updates its typical usage from this request when it completes.
     pub(crate) fn usage_learner(&self, choices: u64) -> Option<UsageLearner> {
-        if self.is_fixed || self.of_kind.as_ref().is_some_and(|endpoint| !endpoint.measure.kind.is_like_chat()) {
+        if self.is_fixed || self.endpoint.as_ref().is_some_and(|endpoint| !endpoint.usage.kind.is_like_chat()) {
             return None;
         }
         let is_small = self.cap.is_some_and(|cap| cap <= typical_output::INITIAL_OUTPUT_TOKENS);
-        Some(UsageLearner { pool: self.found.pool.clone(), choices: (!is_small).then_some(choices) })
+        Some(UsageLearner { pool: self.resolved.pool.clone(), choices: (!is_small).then_some(choices) })
     }
 
     /// Switches the estimate to a supplier's price, or back to the model's own price if `supplier` is `None`.
@@ -129,21 +129,21 @@ impl CostEstimate {
         };
         self.price = price;
         self.spend.cost_nano_usd = self.expected_spend().cost_nano_usd;
-        if let Some(worst) = self.worst {
+        if let Some(worst) = self.worst_case {
             self.reserve_worst_case(worst);
         }
     }
 
     /// Updates the spend so that quotas and budgets reserve the worst case.
     fn reserve_worst_case(&mut self, worst: WorstCase) {
-        let WorstCase { tokens, money, output_max, choices, .. } = worst;
+        let WorstCase { reserves_tokens: tokens, reserves_budget: money, output_max, choices, .. } = worst;
         if money {
             self.spend.cost_nano_usd = self.worst_case_cost(&worst);
         }
         if tokens {
             self.spend.extra_tokens = output_max.saturating_sub(self.output_max).saturating_mul(choices);
         }
-        self.worst = Some(worst);
+        self.worst_case = Some(worst);
     }
 
     fn worst_case_cost(&self, worst: &WorstCase) -> u64 {
@@ -156,7 +156,7 @@ impl CostEstimate {
         let terms = BillingTerms { cache_write_percent: [worst.prompt_percent; 2], kind: None, is_conservative };
         let completion = worst.output_max.saturating_mul(worst.choices);
         let usage = worst.options.worst_usage(self.prompt_tokens, completion, &self.price, terms);
-        let cost = match worst.is_hard {
+        let cost = match worst.has_session_budget {
             true => self.price.max_cost(&usage, terms),
             false => self.price.bill(&Usage { cache_written: self.prompt_tokens, ..usage }, terms).nano_usd,
         };
@@ -166,22 +166,22 @@ impl CostEstimate {
     /// Lowers the cap on tool calls so that they cost at most half of what remains of `free` after a response of
     /// `output` tokens. At least one call is allowed. Returns whether the cap changed.
     pub(crate) fn fit_tool_calls(&mut self, kind: QuotaKind, free: u64, output: u64) -> bool {
-        let (Some(tools), Some(cap), Some(worst)) = (&self.tools, self.tool_cap, self.worst) else { return false };
+        let (Some(tools), Some(cap), Some(worst)) = (&self.tools, self.tool_cap, self.worst_case) else { return false };
         let minimum = self.cost_without_capped_tools(&WorstCase { output_max: output.min(worst.output_max), ..worst });
         let allowed = free.saturating_sub(minimum) / 2;
         let mut fits = 1;
-        let mut maximum = cap.most;
+        let mut maximum = cap.max;
         while fits < maximum {
             let middle = maximum - (maximum - fits) / 2;
-            if tools.capped_nano_usd(ToolCap { most: middle, ..cap }) <= allowed {
+            if tools.capped_nano_usd(ToolCap { max: middle, ..cap }) <= allowed {
                 fits = middle
             } else {
                 maximum = middle - 1
             }
         }
-        let is_lower = kind.is_budget() && fits < cap.most;
+        let is_lower = kind.is_budget() && fits < cap.max;
         if is_lower {
-            self.tool_cap = Some(ToolCap { most: fits, ..cap });
+            self.tool_cap = Some(ToolCap { max: fits, ..cap });
             self.reserve_worst_case(worst);
         }
         is_lower
@@ -190,7 +190,7 @@ impl CostEstimate {
     /// Returns the worst-case amount that the request needs from a quota if each choice is capped at `output_max`
     /// tokens.
     pub(crate) fn quota_needed(&self, kind: QuotaKind, output_max: u64) -> u64 {
-        let Some(worst) = self.worst else { return kind.units(self.spend) };
+        let Some(worst) = self.worst_case else { return kind.units(self.spend) };
         let output_max = output_max.min(worst.output_max);
         if kind.is_budget() {
             return self.worst_case_cost(&WorstCase { output_max, ..worst });
@@ -211,17 +211,17 @@ impl CostEstimate {
 
     /// Returns the worst-case output tokens per choice.
     pub(crate) fn worst_case_output(&self) -> u64 {
-        self.worst.map_or(self.output_max, |worst| worst.output_max)
+        self.worst_case.map_or(self.output_max, |worst| worst.output_max)
     }
 
     /// Returns the lowest cap that allows `output` tokens per choice in addition to reasoning tokens.
     pub(crate) fn cap_with_reasoning(&self, output: u64) -> u64 {
-        self.worst.map_or(output, |worst| output.saturating_add(worst.reasoning))
+        self.worst_case.map_or(output, |worst| output.saturating_add(worst.reasoning))
     }
 
     /// Caps each choice at `output_max` tokens. Returns whether this lowered the cap.
     pub(crate) fn cap_at(&mut self, output_max: u64) -> bool {
-        let Some(worst) = self.worst.filter(|worst| output_max < worst.output_max) else { return false };
+        let Some(worst) = self.worst_case.filter(|worst| output_max < worst.output_max) else { return false };
         if output_max < self.output_max {
             self.output_max = output_max;
             self.spend = self.price.spend(self.prompt_tokens, output_max.saturating_mul(worst.choices));
@@ -235,7 +235,7 @@ impl CostEstimate {
     /// requests are unlikely to use their full reservations.
     pub(crate) fn contended_output(&self) -> u64 {
         let maximum = self.worst_case_output();
-        self.worst.map_or(maximum, |worst| worst.while_held.saturating_add(worst.reasoning).min(maximum))
+        self.worst_case.map_or(maximum, |worst| worst.contended_output.saturating_add(worst.reasoning).min(maximum))
     }
 
     /// Caps an uncapped request while other requests are running.
@@ -280,8 +280,8 @@ fn cap_to_request_limit(caller: &Caller, prompt: u64, output_max: u64, choices: 
     match maximum.saturating_sub(prompt) / choices.max(1) {
         0 => Err(Rejection::NeverFits {
             dimension: Dimension::Tokens,
-            most: maximum,
-            of: LimitOwner::UncheckedKeys,
+            limit: maximum,
+            owner: LimitOwner::UncheckedKeys,
             oversize: None,
         }
         .into()),

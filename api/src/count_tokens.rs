@@ -37,15 +37,15 @@ pub(crate) async fn count(
     )
     .await?;
     context.caller = Some(caller.clone());
-    let mut body = body::collect(&app.bodies, &head.headers, body, context).await?;
+    let mut body = body::collect(&app.body_limits, &head.headers, body, context).await?;
     let mut parsing =
-        body::reserve_for_parsing(&app.bodies.memory, caller.key_id, Input::from_route(&route), &body).await?;
+        body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::from_route(&route), &body).await?;
     // The stored responses that the request continues belong to its end user.
     pipeline::take_out_end_user(app, &mut caller, &mut head.headers, &mut body, context).await?;
     let (body, _) = responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
     let wire = route.wire;
     let outline = scan_off_reactor(&body, move |body| wire.parse_count_outline(body)).await??;
-    let model = route.model.as_deref().unwrap_or(&outline.head.model);
+    let model = route.model.as_deref().unwrap_or(&outline.params.model);
     let found = pipeline::find(app, &caller, model)?;
     context.pool = Some(found.pool.label.clone());
     let tokens = prompt_tokens::count(&Arc::new(outline), &body, found.pool.tokenizer).await?;

@@ -10,7 +10,7 @@ use ledger::model::Spend;
 pub(crate) fn expected_spend(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
     let output_tokens = spend.tokens.saturating_sub(prompt_tokens);
     let prompt = spend.tokens - output_tokens;
-    let counted = pool.counted_prompts.estimate(prompt);
+    let counted = pool.charged_token_ratio.estimate(prompt);
     let extra_tokens = spend.extra_tokens.saturating_add(prompt - counted);
     Spend { tokens: counted + output_tokens, extra_tokens, output_tokens, ..spend }
 }

@@ -56,7 +56,7 @@ pub(crate) async fn authenticate_key(
     match lookup {
         Ok(caller) => check_address(caller, client),
         Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired) => Err(Error::BadKey),
-        Err(LookupError::Token(reason)) => Err(Error::BadToken { why: reason }),
+        Err(LookupError::Token(reason)) => Err(Error::BadToken { reason }),
         Err(LookupError::StoresDown) => identity.fail_open_caller(presented, client).ok_or(Error::KeysUnavailable),
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn health(app: &App) -> Response<Body> {
     };
     let node = app.node.to_str().unwrap_or_default();
     let body = json!({
-        "status": status, "node": node, "reason": reason, "degraded": degraded, "warnings": app.board.warnings(),
+        "status": status, "node": node, "reason": reason, "degraded": degraded, "warnings": app.limit_status.warnings(),
         "version": env!("CARGO_PKG_VERSION"), "in_flight": app.metrics.in_flight.get(),
         "priority_enabled": app.priorities.are_enabled(), "findings": app.findings.kinds(),
     });
@@ -46,9 +46,9 @@ pub(crate) fn health(app: &App) -> Response<Body> {
 
 /// Returns the metrics in the Prometheus text format.
 pub(crate) async fn metrics(app: &App) -> Response<Body> {
-    app.board.refresh().await;
-    app.metrics.body_bytes.set(app.bodies.memory.reserved_bytes() as f64);
-    match app.metrics.render(&*app.board, &app.identity) {
+    app.limit_status.refresh().await;
+    app.metrics.body_bytes.set(app.body_limits.memory.reserved_bytes() as f64);
+    match app.metrics.render(&*app.limit_status, &app.identity) {
         Ok(mut text) => {
             targets::write(&mut text, &app.pools, &app.routing_policy.circuits);
             replicas::write(&mut text, &app.replicas);
@@ -67,7 +67,7 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
 
 /// Returns the most permissive mode that any model is in while the node has no majority.
 fn scheduling_degraded(app: &App) -> Option<&'static str> {
-    let active = app.board.degraded_modes();
+    let active = app.limit_status.degraded_modes();
     let modes = [DegradedMode::FailOpen, DegradedMode::FairShare, DegradedMode::FailClosed];
     modes.into_iter().find(|mode| active.contains(mode)).map(mode_name)
 }
@@ -81,7 +81,7 @@ fn keys_degraded(app: &App) -> Option<&'static str> {
 }
 
 fn reason_not_ready(app: &App) -> Option<&'static str> {
-    match app.board.health() {
+    match app.limit_status.health() {
         _ if app.is_draining() => Some("draining"),
         _ if app.journal.has_failed() => Some("the usage journal cannot be written"),
         Health::NotReady(reason) => Some(reason),

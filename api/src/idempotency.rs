@@ -60,7 +60,7 @@ pub(crate) async fn infer(
     // End users who share an API key must not receive each other's responses.
     let end_user = caller.end_user_source().and(caller.user);
     let key = short_hash(&[&caller.key_id, end_user.as_ref().map_or(&[], |id| &id[..]), key]);
-    let (body, upload) = body::collect_any(&app.bodies, (&route, &head.headers), body, context).await?;
+    let (body, upload) = body::collect_any(&app.body_limits, (&route, &head.headers), body, context).await?;
     // Gemini streams have two formats under the same path.
     let place = format!("{} {}\n", head.uri.path(), route.is_array);
     let files = upload.as_ref().map_or_else(Vec::new, |upload| upload.digest.to_vec());
@@ -68,11 +68,11 @@ pub(crate) async fn infer(
     if let Some(upload) = upload {
         head.extensions.insert(upload);
     }
-    let claim = match claim_key(&app.answers, KeyedRequest { owner: caller.key_id, key, asked: request_hash }, context)
+    let claim = match claim_key(&app.response_store, KeyedRequest { owner: caller.key_id, key, request_hash }, context)
         .await?
     {
-        KeyClaim::Answered(stored) => return Ok(stored.into_response()),
-        KeyClaim::AnswerRight(claim) => claim,
+        KeyClaim::Replay(stored) => return Ok(stored.into_response()),
+        KeyClaim::Acquired(claim) => claim,
     };
     context.body = Some(body);
     let request = Box::new(Request::from_parts(head, Body::empty()));
@@ -89,9 +89,9 @@ fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
 /// The result of claiming an idempotency key.
 enum KeyClaim {
     /// This request is to be served. Contains `None` if there is no ledger, in which case nothing is stored.
-    AnswerRight(Option<ResponseClaim>),
+    Acquired(Option<ResponseClaim>),
     /// Another request has already produced the response.
-    Answered(SavedResponse),
+    Replay(SavedResponse),
 }
 
 /// Claims the idempotency key, or waits for the response of the request that has claimed it.
@@ -100,7 +100,7 @@ async fn claim_key(
     keyed: KeyedRequest,
     context: &RequestContext,
 ) -> Result<KeyClaim, Error> {
-    let Some(store) = response_store.store() else { return Ok(KeyClaim::AnswerRight(None)) };
+    let Some(store) = response_store.store() else { return Ok(KeyClaim::Acquired(None)) };
     // The last request whose stored response was looked up and not found.
     let mut empty = None;
     for _ in 0..TRIES_MAX {
@@ -108,21 +108,21 @@ async fn claim_key(
         let claim = match known {
             Some(claim) => claim,
             None => match store.claim(keyed, context.arrival.id).await? {
-                ClaimResult::AnswerRight(acquired) => return Ok(KeyClaim::AnswerRight(Some(acquired))),
-                ClaimResult::By(claim) => claim,
-                ClaimResult::Over => continue,
+                ClaimResult::Acquired(acquired) => return Ok(KeyClaim::Acquired(Some(acquired))),
+                ClaimResult::HeldBy(claim) => claim,
+                ClaimResult::Released => continue,
             },
         };
         let IdempotencyClaim { node, request, asked, .. } = claim;
-        if asked != keyed.asked {
-            return Err(Error::KeyReused);
+        if asked != keyed.request_hash {
+            return Err(Error::IdempotencyKeyReused);
         }
         // The ledger still has the claim, so that request was interrupted or its response was not stored.
         if empty == Some(request) {
             return Err(Error::OutcomeUnknown);
         }
         match store.fetch_response(node, request).await {
-            Ok(Some(stored)) => return Ok(KeyClaim::Answered(stored)),
+            Ok(Some(stored)) => return Ok(KeyClaim::Replay(stored)),
             Ok(None) => empty = Some(request),
             Err(cause) => {
                 tracing::warn!(request_id = %context.arrival.id, cause = cause.to_string(), "failed to fetch the stored response for an idempotency key");
@@ -130,7 +130,7 @@ async fn claim_key(
             }
         }
     }
-    Err(Error::KeysUndecided)
+    Err(Error::IdempotencyUnavailable)
 }
 
 /// Stores a request's outcome. A failed request that cost nothing releases its key, so that a retry is executed.

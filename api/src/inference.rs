@@ -80,7 +80,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     if let Err(error) = &outcome
         && !context.was_sent
     {
-        app.metrics.record_outcome(RequestOutcome::Refused);
+        app.metrics.record_outcome(RequestOutcome::Rejected);
         engine::unsent_requests::count(app, context, error);
     }
     response_headers::finish(app, context, outcome)
@@ -89,6 +89,6 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
 pub(crate) fn new_context(app: &App, request: &Request, family: Family) -> RequestContext {
     let arrival = request.extensions().get::<Arrival>().copied();
     let arrival =
-        arrival.unwrap_or_else(|| Arrival { id: app.ids.next(), at_us: base::clock::boot_us(), client: None });
+        arrival.unwrap_or_else(|| Arrival { id: app.request_ids.next(), at_us: base::clock::boot_us(), client: None });
     RequestContext { tag: request_rules::tag(request.headers()), ..RequestContext::new(arrival, family) }
 }

@@ -91,13 +91,13 @@ pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<
 /// Returns the errors of [`find`], [`Error::OutsideRegions`] if the target is outside the caller's regions, and
 /// [`Error::Rule`] if the target is no longer configured.
 pub(crate) fn check_realtime_route(app: &App, caller: &Caller, line: &RealtimeRoute) -> Result<ResolvedModel, Error> {
-    let requested = find(app, caller, &line.asked)?;
-    let target = app.pools.current_target(&line.found, &line.target).ok_or_else(|| Error::Rule {
+    let requested = find(app, caller, &line.requested_name)?;
+    let target = app.pools.current_target(&line.resolved, &line.target).ok_or_else(|| Error::Rule {
         code: "target_removed",
         problem: "The target that served this session was removed or changed. Open a new connection.".to_owned(),
     })?;
     match caller.regions() {
-        Some(regions) if !target.is_in_regions(regions, &line.found.model) => {
+        Some(regions) if !target.is_in_regions(regions, &line.resolved.model) => {
             Err(Error::OutsideRegions { regions: regions.join(", ") })
         }
         _ => Ok(requested),

@@ -92,7 +92,8 @@ pub(crate) async fn list(
     let caller =
         credential::authenticate(&app.identity, headers, uri, RouteGroup::Models, context.arrival.client).await?;
     context.caller = Some(caller.clone());
-    let now: HashMap<String, PoolLimits> = app.board.pools().into_iter().map(|pool| (pool.pool, pool.limits)).collect();
+    let now: HashMap<String, PoolLimits> =
+        app.limit_status.pools().into_iter().map(|pool| (pool.pool, pool.limits)).collect();
     let shown = visible_models(app, &caller);
     let limits = |pool: &Pool| now.get(&*pool.label).copied().unwrap_or(pool.limits);
     let models = shown.iter().map(|(id, pool)| model_view(context.family, id, pool, limits(pool))).collect();
@@ -123,7 +124,7 @@ pub(crate) async fn retrieve(
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownModel { model: id.to_owned() };
     if let Some(pool) = find_allowed_pool(app, &caller, id) {
-        let limits = app.board.limits(&pool.label).unwrap_or(pool.limits);
+        let limits = app.limit_status.limits(&pool.label).unwrap_or(pool.limits);
         return Ok(json_response(StatusCode::OK, &model_view(context.family, id, &pool, limits)));
     }
     // A name that a wildcard pool serves is also a model, although it cannot be listed.

@@ -81,7 +81,7 @@ struct IdentifiedRequest {
 struct ReadRequest {
     origin: Origin,
     caller: Arc<Caller>,
-    presented: PresentedCredentials,
+    credentials: PresentedCredentials,
     original: OriginalRequest,
     /// The policy that turned `original` into `body`, `outline` and `screening`.
     policy: AppliedPolicy,
@@ -90,7 +90,7 @@ struct ReadRequest {
     /// The headers that are forwarded upstream.
     headers: HeaderMap,
     body: Bytes,
-    asked: Arc<RequestOutline>,
+    outline: Arc<RequestOutline>,
     /// The stored conversation that the request belongs to.
     conversation: Option<Arc<StoredConversation>>,
     /// Whether a stream is formatted as a JSON array.
@@ -99,9 +99,9 @@ struct ReadRequest {
     /// The maximum wait for capacity. `wait_until` is the resulting deadline, which is set when the wait starts.
     max_wait: Duration,
     wait_until: Option<Instant>,
-    fit: CostEstimate,
+    estimate: CostEstimate,
     attempts: Attempts,
-    ahead: PreparedRequest,
+    prepared: PreparedRequest,
     parsing: ParsingCost,
     /// The renewal state, set while the request's admission is being renewed.
     renewal: Option<Box<Renewal>>,
@@ -118,8 +118,8 @@ struct ReadRequest {
 /// Returns the non-text input of a request.
 fn attachments(upload: Option<&Upload>, origin: &Origin) -> Attachments {
     match (upload, origin) {
-        (Some(upload), _) => upload.attached,
-        (None, Origin::Realtime(line)) => line.attached,
+        (Some(upload), _) => upload.attachments,
+        (None, Origin::Realtime(line)) => line.attachments,
         (None, _) => Attachments::default(),
     }
 }
@@ -136,13 +136,21 @@ impl ReadRequest {
     }
 
     fn source(&self) -> EncodingInput<'_> {
-        let Self { asked, body, conversation, fit, attempts, headers, parsing, .. } = self;
-        EncodingInput { asked, body, conversation: conversation.as_ref(), fit, attempts, headers, parsing }
+        let Self { outline: asked, body, conversation, estimate: fit, attempts, headers, parsing, .. } = self;
+        EncodingInput {
+            outline: asked,
+            body,
+            conversation: conversation.as_ref(),
+            estimate: fit,
+            attempts,
+            headers,
+            parsing,
+        }
     }
 
     /// Returns whether the request is encoded before admission.
     fn is_encoded_early(&self) -> bool {
-        is_large(&self.body) || self.renewal.is_some() || self.attempts.repeats.has_resent(ResendReason::NewAdmission)
+        is_large(&self.body) || self.renewal.is_some() || self.attempts.resends.has_resent(ResendReason::NewAdmission)
     }
 
     /// Encodes the request for a target before admission.
@@ -150,9 +158,9 @@ impl ReadRequest {
         if self.is_cached() {
             return Ok(());
         }
-        let mut ahead = std::mem::take(&mut self.ahead);
+        let mut ahead = std::mem::take(&mut self.prepared);
         let written = ahead.encode(self.source(), target).await;
-        self.ahead = ahead;
+        self.prepared = ahead;
         written
     }
 }
@@ -166,24 +174,24 @@ struct RoutedRequest {
 /// A request that has been admitted.
 struct ReadyRequest {
     routed: RoutedRequest,
-    admitted: Box<AdmissionPermit>,
+    permit: Box<AdmissionPermit>,
 }
 
 /// The outcome for a request that is denied capacity.
 enum AdmissionDenial {
     /// Only suppliers are unavailable, so the request is routed again.
-    Here(Box<ReadRequest>),
-    Everywhere(Box<FinalFailure>),
+    Reroute(Box<ReadRequest>),
+    Final(Box<FinalFailure>),
 }
 
 /// The outcome of one call.
 enum CallOutcome {
     /// The upstream is responding.
-    Answered(Box<RunningCall>),
+    Responding(Box<RunningCall>),
     /// The request must be routed again. Nothing has been sent to the client.
-    Again(Box<ReadRequest>),
+    Reroute(Box<ReadRequest>),
     /// The target did not process the request. It goes to the same target once its admission is renewed.
-    Late(Box<LateRequest>),
+    Renew(Box<LateRequest>),
     /// The request failed, and a retry would not help.
     Failed(Box<FinalFailure>),
 }
@@ -191,8 +199,8 @@ enum CallOutcome {
 /// A call whose upstream has started to respond.
 struct RunningCall {
     call: Call,
-    answer: UpstreamResponse,
-    terms: Box<RelayOptions>,
+    response: UpstreamResponse,
+    relay_options: Box<RelayOptions>,
 }
 
 /// Serves one inference request of any endpoint type and API format.
@@ -218,19 +226,19 @@ pub(crate) async fn infer(
         read = loop {
             let ready = match admission {
                 Ok(ready) => ready,
-                Err(AdmissionDenial::Here(again)) => break again,
-                Err(AdmissionDenial::Everywhere(failed)) => return respond_with_failure(app, *failed, context),
+                Err(AdmissionDenial::Reroute(again)) => break again,
+                Err(AdmissionDenial::Final(failed)) => return respond_with_failure(app, *failed, context),
             };
             match Box::pin(call(app, ready, context)).await? {
-                CallOutcome::Answered(called) => {
-                    let RunningCall { call, answer, terms } = *called;
+                CallOutcome::Responding(called) => {
+                    let RunningCall { call, response: answer, relay_options: terms } = *called;
                     // The response body settles the call before its last byte.
                     let outcome = Box::pin(relay::relay(&app.client, call, answer, terms)).await;
                     context.was_charged |= outcome.is_err();
                     return outcome;
                 }
-                CallOutcome::Late(late) => admission = Box::pin(renew(app, late, context)).await,
-                CallOutcome::Again(again) => break again,
+                CallOutcome::Renew(late) => admission = Box::pin(renew(app, late, context)).await,
+                CallOutcome::Reroute(again) => break again,
                 CallOutcome::Failed(failed) => return respond_with_failure(app, *failed, context),
             }
         };
@@ -243,8 +251,8 @@ fn respond_with_failure(
     failed: FinalFailure,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    context.was_sent = failed.ended.is_some();
-    if let Some(outcome) = failed.ended {
+    context.was_sent = failed.outcome.is_some();
+    if let Some(outcome) = failed.outcome {
         app.metrics.record_outcome(outcome);
     }
     failed.response.map(|response| response.map(Body::from))

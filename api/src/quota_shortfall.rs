@@ -52,7 +52,8 @@ pub(crate) async fn shrink_or_wait(
     rejection: Rejection,
     until: Instant,
 ) -> Result<(), Rejection> {
-    let (Rejection::Tenant { scope, dimension, .. } | Rejection::Held { scope, dimension, .. }) = rejection else {
+    let (Rejection::Tenant { scope, dimension, .. } | Rejection::QuotaReserved { scope, dimension, .. }) = rejection
+    else {
         return Err(rejection);
     };
     let is_session = scope.kind == ScopeKind::Session;
@@ -64,7 +65,7 @@ pub(crate) async fn shrink_or_wait(
         _ => return Err(rejection),
     };
     let Some(limits) = requester.limits(scope) else { return Err(rejection) };
-    let reserved_rejection = Rejection::Held { scope, dimension, retry_after: CONTENDED_RETRY_AFTER };
+    let reserved_rejection = Rejection::QuotaReserved { scope, dimension, retry_after: CONTENDED_RETRY_AFTER };
     let output_min = if is_session { SESSION_OUTPUT_MIN } else { typical_output::INITIAL_OUTPUT_TOKENS };
     let (mut before, mut has_waited): (Option<QuotaHeadroom>, bool) = (None, false);
     loop {
@@ -87,7 +88,7 @@ pub(crate) async fn shrink_or_wait(
             if needed > headroom.unused {
                 // The leader found enough unspent quota, and this node's copy may be older than that decision, e.g.
                 // after a change of leader. Ask the leader again instead of returning a final rejection.
-                if matches!(rejection, Rejection::Held { .. }) {
+                if matches!(rejection, Rejection::QuotaReserved { .. }) {
                     return wait(until, &mut pause).await.then_some(()).ok_or(reserved_rejection);
                 }
                 app.admission.record_exhausted(scope, kind);
@@ -96,8 +97,8 @@ pub(crate) async fn shrink_or_wait(
                     false => app.admission.quota_rejection(
                         scope,
                         kind,
-                        headroom.renewed,
-                        Shortfall { left: headroom.unused, needed },
+                        headroom.resets_at,
+                        Shortfall { remaining: headroom.unused, needed },
                     ),
                 });
             }
@@ -159,7 +160,7 @@ fn session_exhausted(which: (Arc<str>, String), kind: QuotaKind) -> Rejection {
 /// Builds the rejection for an ended session, with its name and the ID needed to extend it.
 fn session_ended((name, id): (Arc<str>, String), reason: &str, more: &str) -> Rejection {
     let reason = format!("{reason}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
-    Rejection::SessionEnded { name, why: reason }
+    Rejection::SessionEnded { name, reason }
 }
 
 /// Returns the name of the key setting that defines this session limit.

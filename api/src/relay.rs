@@ -44,7 +44,7 @@ pub(crate) struct RelayOptions {
     /// The upstream's API format.
     pub(crate) upstream: Wire,
     /// The parts of the request that were expressed differently for the upstream.
-    pub(crate) turned: Rewrites,
+    pub(crate) rewrites: Rewrites,
     /// The metadata that a translated response contains in addition to the model's output.
     pub(crate) meta: ResponseMeta,
     /// The stored conversation that the response belongs to.
@@ -58,9 +58,9 @@ pub(crate) struct RelayOptions {
     /// The time by which the call must complete.
     pub(crate) deadline: Instant,
     /// The source of deadline extensions for a stream, or `None` if the deadline is fixed.
-    pub(crate) lasts: Option<Arc<dyn LimitStatus>>,
+    pub(crate) limit_status: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
-    pub(crate) first: Vec<Bytes>,
+    pub(crate) first_chunks: Vec<Bytes>,
     /// The guardrail rules for the response.
     pub(crate) screening: Option<Arc<ResponseRules>>,
     /// The endpoint type, unless it is chat or embeddings.
@@ -68,7 +68,7 @@ pub(crate) struct RelayOptions {
     /// The response cache's action for the request.
     pub(crate) cache: Option<Box<CacheStep>>,
     /// The WebSocket details, if the response arrives on a WebSocket.
-    pub(crate) on_line: Option<Box<SocketCallInfo>>,
+    pub(crate) socket_call: Option<Box<SocketCallInfo>>,
 }
 
 /// Returns whether a response is a successful event stream.
@@ -94,7 +94,7 @@ pub(crate) async fn relay(
     if !reply.status().is_success() {
         return Box::pin(relay_error(client, call, reply, terms)).await.map(|response| response.map(Body::from));
     }
-    if let Some(socket_call) = terms.on_line.take() {
+    if let Some(socket_call) = terms.socket_call.take() {
         return Ok(HeldCall::wrap_in_response(call, *socket_call, &reply, *terms));
     }
     let cache_writer = match terms.cache.take().map(|step| *step) {
@@ -107,8 +107,8 @@ pub(crate) async fn relay(
     let is_stream = has_media_type(&head.headers, b"text/event-stream");
     let mut response = if is_stream {
         // Image and audio events contain no text to screen.
-        terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != OutputKind::Text));
-        let external = terms.screening.clone().filter(|rules| rules.outside.is_some());
+        terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.output != OutputKind::Text));
+        let external = terms.screening.clone().filter(|rules| rules.external.is_some());
         let wire = terms.client;
         let id = terms.id;
         let counts = call.findings().map(|findings| findings.counts());
@@ -119,7 +119,7 @@ pub(crate) async fn relay(
         let mut relay = stream::Relay::new(client, call, head.status, body, *terms);
         let body = if let (Some(rules), Some(counts)) = (external, counts) {
             let completion = DeferredCompletion::default();
-            relay.late_end = Some(completion.clone());
+            relay.completion = Some(completion.clone());
             Body::new(ExternalFilterStream::new(Body::new(relay), rules, (counts, completion), (wire, is_array), id))
         } else {
             Body::new(relay)
@@ -175,12 +175,12 @@ async fn relay_buffered(
     let mut seen = ResponseSummary::new(terms.meter);
     let wire = terms.upstream;
     let seed = &terms.meta.id;
-    let reader = Reader::new(wire, seed).with_rewrites(terms.turned);
+    let reader = Reader::new(wire, seed).with_rewrites(terms.rewrites);
     let events = match parse_response(wire, reader, terms.client == wire, &bytes, &mut seen) {
         Ok(events) if terms.client == wire || !events.contains(&Event::Stop(StopReason::Malformed)) => events,
         Ok(_) => {
             let usage = call.usage(&mut seen);
-            call.end(CallEnding::Cut { http_status: status.as_u16(), usage, by: InterruptSource::Upstream });
+            call.end(CallEnding::Interrupted { http_status: status.as_u16(), usage, by: InterruptSource::Upstream });
             return Err(Error::UpstreamBroken(MALFORMED_TOOL_CALL));
         }
         Err(cause) => {
@@ -204,13 +204,17 @@ async fn relay_buffered(
         (Ok(written), Some(rules)) => match Box::pin(screen_response(&rules, written, &mut call)).await {
             Ok(written) => Ok(written),
             Err(blocked) => {
-                call.end(CallEnding::Cut { http_status: status.as_u16(), usage, by: InterruptSource::Upstream });
+                call.end(CallEnding::Interrupted {
+                    http_status: status.as_u16(),
+                    usage,
+                    by: InterruptSource::Upstream,
+                });
                 return Err(blocked);
             }
         },
         (written, _) => written,
     };
-    call.end(CallEnding::Answered { http_status: status.as_u16(), usage });
+    call.end(CallEnding::Completed { http_status: status.as_u16(), usage });
     let mut written = written.map_err(Error::UpstreamBroken)?;
     if let Some(conversation) = terms.conversation {
         written = Box::pin(conversation.store_response(written.clone(), written)).await;
@@ -228,7 +232,7 @@ async fn screen_response(rules: &ResponseRules, body: Bytes, call: &mut Call) ->
     let mut findings = Findings::default();
     let outcome = rules.screen(text, &mut findings).await;
     if let Some(of_call) = call.findings() {
-        of_call.answer.extend(findings);
+        of_call.response.extend(findings);
         if let Err(ScreeningError::Blocked(blocked)) = &outcome {
             of_call.record_block(blocked);
         }
@@ -282,10 +286,12 @@ pub(crate) async fn relay_error(
     let http_status = status.as_u16();
     let ending = match &bytes {
         Ok(_) if terms.kind.is_some_and(|kind| !kind.is_like_chat()) => {
-            CallEnding::Answered { http_status, usage: Usage::default() }
+            CallEnding::Completed { http_status, usage: Usage::default() }
         }
-        Ok(bytes) => CallEnding::Answered { http_status, usage: usage_from_error(bytes, &call, terms.meter) },
-        Err(error) => CallEnding::Cut { http_status, usage: Usage::default(), by: InterruptSource::from_error(error) },
+        Ok(bytes) => CallEnding::Completed { http_status, usage: usage_from_error(bytes, &call, terms.meter) },
+        Err(error) => {
+            CallEnding::Interrupted { http_status, usage: Usage::default(), by: InterruptSource::from_error(error) }
+        }
     };
     call.end(ending);
     if !(status.is_client_error() || status.is_server_error()) {
@@ -343,9 +349,9 @@ pub(crate) async fn collect(
         let until = deadline.min(Instant::now() + silence_max);
         let frame = tokio::time::timeout_at(until, body.frame()).await.map_err(|_| Error::UpstreamTimeout)?;
         let Some(frame) = frame else { break };
-        let frame = frame.map_err(|_| Error::UpstreamCut)?;
+        let frame = frame.map_err(|_| Error::UpstreamInterrupted)?;
         let Ok(data) = frame.into_data() else { continue };
-        if first.len() + all.len() + data.len() > client.answer_bytes_max {
+        if first.len() + all.len() + data.len() > client.response_bytes_max {
             return Err(Error::UpstreamBroken("is too large"));
         }
         if first.is_empty() && all.is_empty() {

@@ -22,12 +22,12 @@ pub(crate) struct ReportedBody {
     body: Body,
     /// A function that returns the pending report write once the deal has ended.
     take_write: Box<dyn Fn() -> Option<Receiver<()>> + Send>,
-    held: Option<(NextFrame, ReportWrite)>,
+    delayed: Option<(NextFrame, ReportWrite)>,
 }
 
 impl ReportedBody {
     pub(crate) fn new(body: Body, deal: Deal) -> Self {
-        Self { body, take_write: Box::new(move || deal.take_report_write()), held: None }
+        Self { body, take_write: Box::new(move || deal.take_report_write()), delayed: None }
     }
 }
 
@@ -36,24 +36,24 @@ impl http_body::Body for ReportedBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<NextFrame> {
-        if self.held.is_none() {
+        if self.delayed.is_none() {
             // Reading the last frame of a stream is what ends its deal.
             let next = ready!(Pin::new(&mut self.body).poll_frame(context));
             let Some(write) = (self.take_write)() else { return Poll::Ready(next) };
-            self.held = Some((next, Box::pin(tokio::time::timeout(WRITE_TIMEOUT, write))));
+            self.delayed = Some((next, Box::pin(tokio::time::timeout(WRITE_TIMEOUT, write))));
         }
-        if let Some((_, write)) = &mut self.held {
+        if let Some((_, write)) = &mut self.delayed {
             let _ = ready!(write.as_mut().poll(context));
         }
-        Poll::Ready(self.held.take().and_then(|(next, _)| next))
+        Poll::Ready(self.delayed.take().and_then(|(next, _)| next))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.held.is_none() && self.body.is_end_stream()
+        self.delayed.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        if self.held.is_some() { SizeHint::default() } else { self.body.size_hint() }
+        if self.delayed.is_some() { SizeHint::default() } else { self.body.size_hint() }
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
             let (written, write) = oneshot::channel();
             let write = Mutex::new(Some(write));
             let take_write = Box::new(move || write.lock().unwrap().take());
-            let body = Body::new(ReportedBody { body: Body::from("paid"), take_write, held: None });
+            let body = Body::new(ReportedBody { body: Body::from("paid"), take_write, delayed: None });
             let mut read = Box::pin(axum::body::to_bytes(body, 100));
             assert!((&mut read).now_or_never().is_none());
             if is_stalled {

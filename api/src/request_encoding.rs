@@ -27,7 +27,7 @@ use std::sync::Arc;
 pub(crate) struct EncodedRequest {
     pub(crate) wire: Wire,
     pub(crate) path: String,
-    pub(crate) written: UpstreamBody,
+    pub(crate) body: UpstreamBody,
     /// The cost of writing a token to the provider's cache, as a percentage of the input price.
     pub(crate) cache_write_percent: [u64; 2],
 }
@@ -44,10 +44,10 @@ pub(crate) struct EchoedParts {
 /// The inputs for encoding a request for its targets.
 #[derive(Clone, Copy)]
 pub(crate) struct EncodingInput<'a> {
-    pub(crate) asked: &'a Arc<RequestOutline>,
+    pub(crate) outline: &'a Arc<RequestOutline>,
     pub(crate) body: &'a Bytes,
     pub(crate) conversation: Option<&'a Arc<StoredConversation>>,
-    pub(crate) fit: &'a CostEstimate,
+    pub(crate) estimate: &'a CostEstimate,
     pub(crate) attempts: &'a Attempts,
     /// The client's headers that may be forwarded to a provider.
     pub(crate) headers: &'a HeaderMap,
@@ -58,7 +58,7 @@ pub(crate) struct EncodingInput<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct PreparedRequest {
     forms: Vec<(EncodingParams, EncodedRequest)>,
-    repeated: Option<EchoedParts>,
+    echoed: Option<EchoedParts>,
 }
 
 /// The parameters that determine how a request is encoded. Targets with equal forms share one encoding.
@@ -66,22 +66,24 @@ pub(crate) struct PreparedRequest {
 struct EncodingParams {
     wire: Wire,
     /// The upstream path for the request's endpoint type.
-    path_of_kind: Option<String>,
+    endpoint_path: Option<String>,
     profile: Profile,
     model: Arc<str>,
     output_max: Option<u64>,
     tool_cap: Option<ToolCap>,
     output_field: &'static str,
-    has_foreign_seals: bool,
+    has_foreign_signatures: bool,
     cloud: Option<Box<(Cloud, ClaudeHeaders)>>,
 }
 
 impl EncodingParams {
     fn for_target(source: EncodingInput<'_>, target: &Target) -> Result<Self, Error> {
-        let outline = source.asked;
-        let model = target.upstream_model(&source.fit.found.model);
-        let lacks =
-            |kind: &endpoints::EndpointKind| Error::NoSuchKind { model: outline.head.model.clone(), kind: kind.name };
+        let outline = source.outline;
+        let model = target.upstream_model(&source.estimate.resolved.model);
+        let lacks = |kind: &endpoints::EndpointKind| Error::UnsupportedEndpoint {
+            model: outline.params.model.clone(),
+            kind: kind.name,
+        };
         let endpoint_path =
             outline.kind.map(|kind| target.endpoint_path(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
         let wire = outline.kind.map(|kind| kind.wire).or_else(|| target.wire(outline.wire)).ok_or_else(|| {
@@ -89,21 +91,21 @@ impl EncodingParams {
                 "model",
                 format!(
                     "The provider of model \"{}\" does not support embeddings. Use an embedding model.",
-                    outline.head.model
+                    outline.params.model
                 ),
             )
         })?;
         let (wire, profile) = target.profile(outline.wire, wire, &model);
         Ok(Self {
             wire,
-            path_of_kind: endpoint_path,
+            endpoint_path,
             profile,
             model,
-            output_max: source.fit.cap,
+            output_max: source.estimate.cap,
             // Provider-run tools are not translated to other APIs.
-            tool_cap: source.fit.tool_cap.filter(|_| wire == outline.wire),
+            tool_cap: source.estimate.tool_cap.filter(|_| wire == outline.wire),
             output_field: target.output_field,
-            has_foreign_seals: source.attempts.has_foreign_signatures(target),
+            has_foreign_signatures: source.attempts.has_foreign_signatures(target),
             cloud: target.cloud.as_ref().map(|cloud| Box::new((cloud.api, cloud.claude_headers(source.headers)))),
         })
     }
@@ -112,13 +114,20 @@ impl EncodingParams {
     /// otherwise.
     async fn encode(&self, source: EncodingInput<'_>) -> Result<EncodedRequest, Error> {
         let form = self.clone();
-        let outline = source.asked.clone();
+        let outline = source.outline.clone();
         let body = source.body.clone();
-        let pool = source.fit.found.pool.clone();
+        let pool = source.estimate.resolved.pool.clone();
         let parsing = source.parsing.clone();
         let written = scan_off_reactor(source.body, move |_| {
             let EncodingParams {
-                wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, ..
+                wire,
+                profile,
+                ref model,
+                output_max,
+                output_field,
+                has_foreign_signatures: has_foreign_seals,
+                ref cloud,
+                ..
             } = form;
             let changes = RequestChanges { model, output_max, output_field, profile, caching: pool.caching_policy() };
             if let Some(kind) = outline.kind {
@@ -143,15 +152,15 @@ impl EncodingParams {
         let mut written = written.await??;
         source.parsing.count_written(source.body, &mut written.body);
         let Self { wire, ref model, profile, .. } = *self;
-        let is_stream = source.asked.head.stream;
+        let is_stream = source.outline.params.stream;
         Ok(EncodedRequest {
             wire,
-            path: match (&self.path_of_kind, self.cloud.as_deref()) {
+            path: match (&self.endpoint_path, self.cloud.as_deref()) {
                 (Some(path), _) => path.clone(),
                 (None, Some((cloud, _))) => cloud.path(wire, model, is_stream),
                 (None, None) => wire.path(model, is_stream),
             },
-            written,
+            body: written,
             cache_write_percent: profile.cache_write_percent(),
         })
     }
@@ -165,15 +174,15 @@ impl PreparedRequest {
     pub(crate) async fn encode(&mut self, source: EncodingInput<'_>, target: &Target) -> Result<(), Error> {
         self.add(source, target).await?;
         if target.own_pool.is_some() {
-            for other in &source.fit.found.pool.targets {
+            for other in &source.estimate.resolved.pool.targets {
                 // An error for another target is reported if that target is chosen.
                 let _ = self.add(source, other).await;
             }
         }
-        let wire = source.asked.wire;
+        let wire = source.outline.wire;
         let conversation = source.conversation.cloned();
-        if self.repeated.is_none() && (conversation.is_some() || wire == Wire::Embeddings) {
-            self.repeated = Some(
+        if self.echoed.is_none() && (conversation.is_some() || wire == Wire::Embeddings) {
+            self.echoed = Some(
                 scan_off_reactor(source.body, move |body| echoed_parts(wire, conversation.as_deref(), body)).await?,
             );
         }
@@ -205,8 +214,8 @@ impl PreparedRequest {
 
     pub(crate) fn echoed_parts(&self, source: EncodingInput<'_>) -> EchoedParts {
         let now =
-            || echoed_parts(source.asked.wire, source.conversation.map(|conversation| &**conversation), source.body);
-        self.repeated.clone().unwrap_or_else(now)
+            || echoed_parts(source.outline.wire, source.conversation.map(|conversation| &**conversation), source.body);
+        self.echoed.clone().unwrap_or_else(now)
     }
 }
 

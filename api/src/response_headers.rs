@@ -25,7 +25,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         log(context, &error);
         let subject = context.subject(&app.admission, &error);
         if !context.is_probe {
-            app.refused.record(context, &error, &subject);
+            app.rejected_requests.record(context, &error, &subject);
             if app.writes_decisions(base::clock::boot_us()) {
                 app.decisions.record_error(context, &error);
             }
@@ -48,7 +48,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     add_common_for(headers, app, context.arrival.id, context.family);
     add_gateway_headers(headers, context, overhead_us);
     let keys = context.caller.as_ref().and_then(|caller| caller.degraded);
-    let scheduling = context.pool.as_deref().and_then(|pool| app.board.degraded_mode_name(pool));
+    let scheduling = context.pool.as_deref().and_then(|pool| app.limit_status.degraded_mode_name(pool));
     if let Some(mode) = scheduling.or(keys) {
         headers.insert(const { header_name("x-tokligence-degraded") }, HeaderValue::from_static(mode));
     }
@@ -67,7 +67,7 @@ fn record_span(trace: &RequestTrace, context: &RequestContext, response: &Respon
     attributes.extend(
         context.caller.as_ref().map(|caller| ("tokligence.key", AttributeValue::Text(caller.key_name.clone()))),
     );
-    let provider_request_id = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
+    let provider_request_id = context.provider_request_id.as_ref().and_then(|id| id.to_str().ok());
     attributes
         .extend(provider_request_id.map(|id| ("tokligence.provider_request_id", AttributeValue::Text(id.into()))));
     trace.annotate(("request", context.pool.clone()), attributes, status >= 500);
@@ -87,7 +87,7 @@ pub(crate) fn add_common(headers: &mut HeaderMap, app: &App, id: RequestId) {
 /// Adds the common headers, and the request ID header that clients of the API format expect.
 pub(crate) fn add_common_for(headers: &mut HeaderMap, app: &App, id: RequestId, family: Family) {
     add_common(headers, app, id);
-    if let Some(name) = family.vendor().request_id {
+    if let Some(name) = family.vendor().request_id_header {
         let id = headers["x-request-id"].clone();
         headers.insert(name, id);
     }
@@ -117,7 +117,7 @@ fn log(context: &RequestContext, error: &Error) {
     let id = context.arrival.id;
     let key = context.caller.as_ref().map_or("", |caller| &caller.key_prefix);
     match error {
-        Error::Internal | Error::JournalUnavailable | Error::NoRoom => {
+        Error::Internal | Error::JournalUnavailable | Error::NoFileDescriptors => {
             tracing::error!(request_id = %id, key, %error, "request failed")
         }
         Error::UpstreamKey
@@ -125,11 +125,11 @@ fn log(context: &RequestContext, error: &Error) {
         | Error::UpstreamProject
         | Error::UpstreamUnreachable
         | Error::UpstreamTimeout
-        | Error::UpstreamCut
+        | Error::UpstreamInterrupted
         | Error::UpstreamClosed
         | Error::UpstreamBroken(_)
         | Error::UpstreamBusy { .. }
-        | Error::UpstreamWithoutCredit
+        | Error::UpstreamOutOfCredit
         | Error::NodeOverloaded
         | Error::KeysUnavailable => {
             tracing::warn!(request_id = %id, key, provider = context.provider.as_deref(), %error, "request failed");
@@ -147,18 +147,18 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     if let Some(provider) = context.provider.as_deref().and_then(|name| HeaderValue::try_from(name).ok()) {
         headers.insert(const { header_name("x-tokligence-provider") }, provider);
     }
-    if let Some(id) = &context.id_at_provider {
+    if let Some(id) = &context.provider_request_id {
         headers.insert(const { header_name("x-tokligence-provider-request-id") }, id.clone());
     }
-    let dropped = context.without_counterpart.iter().map(String::as_str);
-    let dropped: Vec<&str> = dropped.chain(context.left_out.iter().map(AsRef::as_ref)).collect();
+    let dropped = context.unsupported_options.iter().map(String::as_str);
+    let dropped: Vec<&str> = dropped.chain(context.dropped_fields.iter().map(AsRef::as_ref)).collect();
     if !dropped.is_empty()
         && let Ok(names) = HeaderValue::try_from(dropped.join(", "))
     {
         headers.insert(const { header_name("x-tokligence-left-out") }, names);
     }
-    if !context.changed.is_empty()
-        && let Ok(names) = HeaderValue::try_from(context.changed.join(", "))
+    if !context.changed_fields.is_empty()
+        && let Ok(names) = HeaderValue::try_from(context.changed_fields.join(", "))
     {
         headers.insert(const { header_name("x-tokligence-changed") }, names);
     }
@@ -178,7 +178,7 @@ fn add_gateway_headers(headers: &mut HeaderMap, context: &RequestContext, overhe
     put(const { header_name("x-tokligence-scheduled-timestamp") }, context.scheduled_wall_us.map(|at| at / 1_000));
     put(const { header_name("x-tokligence-quota-remaining") }, context.quota_remaining);
     put(const { header_name("x-tokligence-budget-remaining-nano-usd") }, context.budget_remaining);
-    if let Some([money, tokens]) = context.session {
+    if let Some([money, tokens]) = context.session_remaining {
         put(const { header_name("x-tokligence-session-remaining-nano-usd") }, money);
         put(const { header_name("x-tokligence-session-remaining-tokens") }, tokens);
     }
@@ -196,13 +196,13 @@ type RateHeaderNames = [HeaderName; 3];
 
 /// The header names for the request and token rate limits in each API format.
 static RATE_HEADERS: LazyLock<[[RateHeaderNames; 2]; Family::ALL.len()]> =
-    LazyLock::new(|| Family::ALL.map(|family| family.vendor().limits.map(|rate| rate.map(header_name))));
+    LazyLock::new(|| Family::ALL.map(|family| family.vendor().rate_limit_headers.map(|rate| rate.map(header_name))));
 
 fn add_rate_headers(headers: &mut HeaderMap, app: &App, context: &RequestContext) {
     let (Some(pool), Some(caller)) = (&context.pool, &context.caller) else { return };
-    let rates = app.board.rates(pool, &caller.tenants);
+    let rates = app.limit_status.rates(pool, &caller.tenants);
     let names = &RATE_HEADERS[context.family as usize];
-    let is_timestamp = context.family.vendor().resets_at_moments;
+    let is_timestamp = context.family.vendor().resets_are_timestamps;
     for (rate, [limit, remaining, reset]) in [rates.requests, rates.tokens].into_iter().zip(names) {
         let Some(rate) = rate else { continue };
         headers.insert(limit, number_value(rate.limit));

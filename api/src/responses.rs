@@ -47,7 +47,7 @@ struct ConversationWriter {
     body: Bytes,
     seed: String,
     /// The IDs of the earlier responses in the conversation.
-    before: Vec<String>,
+    earlier_ids: Vec<String>,
     bytes_max: usize,
     /// The maximum total size of all stored responses, in bytes.
     total_max: u64,
@@ -85,8 +85,8 @@ async fn resolve_conversation(
     // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
     let should_store = options.store && config.store && has_room && !app.identity.database_is_down();
-    let store = OwnResponses::new(&app.responses, caller);
-    let (whole, before) = match &options.previous {
+    let store = OwnResponses::new(&app.conversations, caller);
+    let (whole, before) = match &options.previous_response_id {
         None => (body.clone(), Vec::new()),
         Some(id) => prepend_history(app, &store, id, &body, should_store).await?,
     };
@@ -94,17 +94,17 @@ async fn resolve_conversation(
     if whole.as_ptr() != body.as_ptr() {
         // The limits apply to the whole conversation. The first reservation is released before the second is made.
         *parsing = ParsingMemory::default();
-        *parsing = reserve_for_parsing(&app.bodies.memory, caller.key_id, Input::Conversation, &whole).await?;
+        *parsing = reserve_for_parsing(&app.body_limits.memory, caller.key_id, Input::Conversation, &whole).await?;
     }
     let writer = should_store.then(|| ConversationWriter {
         store,
         body,
         seed: context.arrival.id.to_string().trim_start_matches("req_").to_owned(),
-        before,
+        earlier_ids: before,
         bytes_max: config.max_bytes,
         total_max: config.max_total_mb.saturating_mul(1 << 20),
     });
-    Ok((whole, Some(Arc::new(StoredConversation { previous: options.previous, writer }))))
+    Ok((whole, Some(Arc::new(StoredConversation { previous: options.previous_response_id, writer }))))
 }
 
 /// Returns the request with all earlier turns prepended, and the IDs of the earlier responses.
@@ -117,7 +117,7 @@ async fn prepend_history(
 ) -> Result<(Bytes, Vec<String>), Error> {
     let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;
     if earlier.is_empty() {
-        return Err(Error::UnknownPrevious { id: id.to_owned() });
+        return Err(Error::UnknownPreviousResponse { id: id.to_owned() });
     }
     let too_long = |message: String| Error::invalid("previous_response_id", message);
     if should_store && earlier.len() >= DEPTH_MAX {
@@ -133,15 +133,15 @@ async fn prepend_history(
     });
     let written = written.await??;
     // The body size limit applies to the whole conversation, even if it was sent in parts.
-    if written.len() > app.bodies.bytes_max {
+    if written.len() > app.body_limits.bytes_max {
         return Err(too_long(format!(
             "Including earlier turns, this request is {} bytes, which exceeds the limit of {} bytes. Start a new \
              conversation with a summary as its `input`.",
             base::format::count(written.len() as u64),
-            base::format::count(app.bodies.bytes_max as u64)
+            base::format::count(app.body_limits.bytes_max as u64)
         )));
     }
-    Ok((app.bodies.memory.track_body(store.key_id, written.into())?, ids))
+    Ok((app.body_limits.memory.track_body(store.key_id, written.into())?, ids))
 }
 
 /// Replaces item references, which Vercel's SDK sends, with the items from stored responses.
@@ -149,7 +149,7 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
     if memchr::memmem::find(&body, b"item_reference").is_none() {
         return Ok(body);
     }
-    let bytes_max = app.bodies.bytes_max;
+    let bytes_max = app.body_limits.bytes_max;
     let referenced: BTreeSet<String> = off_reactor(&body, items::references).await?.into_iter().collect();
     let responses: BTreeSet<String> = referenced.iter().filter_map(|id| items::response_id(id)).collect();
     if responses.len() > DEPTH_MAX {
@@ -175,7 +175,7 @@ async fn resolve_item_references(app: &App, store: &OwnResponses, body: Bytes) -
         return Ok(body);
     }
     let resolved = off_reactor(&body, move |body| items::resolve_references(body, &known, bytes_max)).await??;
-    app.bodies.memory.track_body(store.key_id, resolved.into())
+    app.body_limits.memory.track_body(store.key_id, resolved.into())
 }
 
 fn unavailable(cause: &sqlx::Error) -> Error {
@@ -220,7 +220,7 @@ impl ConversationWriter {
             tracing::warn!(id = %stored.id, "did not store a response because it is larger than responses.max_bytes");
             return false;
         }
-        match self.store.save(&mut stored, &self.before, self.total_max).await {
+        match self.store.save(&mut stored, &self.earlier_ids, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
                 tracing::warn!(id = %stored.id, "did not store a response because responses.max_total_mb has been reached");
@@ -237,9 +237,9 @@ impl ConversationWriter {
 /// An operation on a stored response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseQuery {
-    Response,
-    Items,
-    Removal,
+    Get,
+    ListItems,
+    Delete,
 }
 
 /// Handles `GET` and `DELETE` on `/v1/responses/{id}`, and `GET` on its `input_items`.
@@ -258,23 +258,23 @@ pub(crate) async fn handle_stored(
         credential::authenticate(&app.identity, headers, uri, RouteGroup::Chat, context.arrival.client).await?;
     context.caller = Some(caller.clone());
     let unknown = || Error::UnknownResponse { id: id.to_owned() };
-    let store = OwnResponses::without_body(&app.responses, &caller);
+    let store = OwnResponses::without_body(&app.conversations, &caller);
     match query {
-        ResponseQuery::Removal => {
+        ResponseQuery::Delete => {
             let is_deleted = store.remove(id).await.map_err(|cause| unavailable(&cause))?;
             if !is_deleted {
                 return Err(unknown());
             }
             Ok(json_response(StatusCode::OK, &json!({"id": id, "object": "response", "deleted": true})))
         }
-        ResponseQuery::Response if query_param(uri, "stream") == Some("true") => {
+        ResponseQuery::Get if query_param(uri, "stream") == Some("true") => {
             Err(Error::invalid("stream", "Stored responses cannot be streamed. Remove the `stream` parameter."))
         }
-        ResponseQuery::Response => {
+        ResponseQuery::Get => {
             let stored = store.get(id).await.map_err(|cause| unavailable(&cause))?;
             Ok(json_text(stored.ok_or_else(unknown)?.response))
         }
-        ResponseQuery::Items => {
+        ResponseQuery::ListItems => {
             let earlier = store.conversation(id).await.map_err(|cause| unavailable(&cause))?;
             let (last, before) = earlier.split_last().ok_or_else(unknown)?;
             let mut all: Vec<String> = before.iter().flat_map(StoredResponse::items).collect();

@@ -81,7 +81,7 @@ fn openai_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<
         // Google's OpenAI-compatible API has no Responses endpoint.
         return table;
     }
-    let over_http = KINDS.into_iter().filter(|kind| kind.sent != RequestEncoding::Socket);
+    let over_http = KINDS.into_iter().filter(|kind| kind.encoding != RequestEncoding::Socket);
     over_http
         .fold(table, |table, kind| {
             table.route(&join_path(base, kind.path), inference(app.clone(), Route::from_kind(kind)))
@@ -170,15 +170,15 @@ async fn count_input(State(app): AppState, request: Request) -> Response<Body> {
 }
 
 async fn get_response(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
-    handle_stored_response(&app, responses::ResponseQuery::Response, id, request).await
+    handle_stored_response(&app, responses::ResponseQuery::Get, id, request).await
 }
 
 async fn remove_response(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
-    handle_stored_response(&app, responses::ResponseQuery::Removal, id, request).await
+    handle_stored_response(&app, responses::ResponseQuery::Delete, id, request).await
 }
 
 async fn input_items(State(app): AppState, id: Path<String>, request: Request) -> Response<Body> {
-    handle_stored_response(&app, responses::ResponseQuery::Items, id, request).await
+    handle_stored_response(&app, responses::ResponseQuery::ListItems, id, request).await
 }
 
 async fn handle_stored_response(

@@ -42,7 +42,7 @@ pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Bo
         return grpc_error(NOT_FOUND, "The model does not exist or has no replicas.");
     };
     // An isolated node must not scale replicas down. KEDA leaves them unchanged if the call fails.
-    if !app.board.is_confirmed() {
+    if !app.limit_status.is_confirmed() {
         return grpc_error(UNAVAILABLE, "This node cannot reach a majority of the cluster.");
     }
     let message = match call {
@@ -60,7 +60,7 @@ pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Bo
 /// majority.
 fn stream_is_active(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
     stream::unfold((app, pool, None), async |(app, pool, last_sent)| {
-        while !app.is_draining() && app.board.is_confirmed() {
+        while !app.is_draining() && app.limit_status.is_confirmed() {
             let is_active = app.replicas.desired_count(&pool) > 0;
             if last_sent != Some(is_active) {
                 return Some((scaler::encode_is_active(is_active), (app, pool, Some(is_active))));

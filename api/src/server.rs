@@ -61,9 +61,9 @@ const GOAWAY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainOutcome {
     /// All requests completed in time.
-    Whole,
+    Complete,
     /// Some requests were interrupted at the drain timeout.
-    Cut,
+    TimedOut,
 }
 
 /// The state that a listener's connections share.
@@ -72,8 +72,8 @@ struct ListenerState {
     router: Router,
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
-    patience: SocketTimeouts,
-    refusal: Arc<HeaderRejection>,
+    timeouts: SocketTimeouts,
+    header_rejection: Arc<HeaderRejection>,
     proxies: TrustedProxies,
     origins: AllowedOrigins,
     stopping: CancellationToken,
@@ -107,11 +107,11 @@ pub fn serve<'a>(
             router,
             http1: http1(config),
             http2: http2(config),
-            patience: SocketTimeouts {
+            timeouts: SocketTimeouts {
                 first_bytes: Duration::from_millis(config.header_read_timeout_ms),
                 write: Duration::from_millis(config.write_timeout_ms),
             },
-            refusal: Arc::new(HeaderRejection::new(app.clone(), config)),
+            header_rejection: Arc::new(HeaderRejection::new(app.clone(), config)),
             proxies: TrustedProxies::new(config),
             origins: AllowedOrigins::new(config),
             stopping: stopping.clone(),
@@ -151,8 +151,8 @@ pub fn serve<'a>(
         stopping.cancel();
         tasks.close();
         match tokio::time::timeout(Duration::from_millis(config.drain_timeout_ms), tasks.wait()).await {
-            Ok(()) => DrainOutcome::Whole,
-            Err(_) => DrainOutcome::Cut,
+            Ok(()) => DrainOutcome::Complete,
+            Err(_) => DrainOutcome::TimedOut,
         }
     })
 }
@@ -197,7 +197,7 @@ type Client = (IpAddr, Slot);
 
 /// Detects a connection's HTTP version and serves the connection on the runtime for that version.
 async fn handle_connection(state: Arc<ListenerState>, stream: TcpStream, client: Client) {
-    let mut socket = Socket::new(stream, state.patience, state.refusal.clone());
+    let mut socket = Socket::new(stream, state.timeouts, state.header_rejection.clone());
     let stopped = async {
         state.stopping.cancelled().await;
         Box::pin(tokio::time::sleep(FIRST_REQUEST_GRACE)).await;
@@ -207,11 +207,11 @@ async fn handle_connection(state: Arc<ListenerState>, stream: TcpStream, client:
         version = socket.detect_version() => version,
         () = stopped => return,
     };
-    let place = version.as_ref().is_ok_and(|version| *version == Version::One).then(|| state.cores.assign());
+    let place = version.as_ref().is_ok_and(|version| *version == Version::Http1).then(|| state.cores.assign());
     let Some(place) = place.flatten() else {
         return serve_to_end(state, version.map(|version| (version, socket)), client).await;
     };
-    let socket = socket.move_to(place.runtime()).map(|socket| (Version::One, socket));
+    let socket = socket.move_to(place.runtime()).map(|socket| (Version::Http1, socket));
     let tasks = state.tasks.clone();
     let runtime = place.runtime().clone();
     let serving = async move {
@@ -246,11 +246,11 @@ async fn serve_requests(
     activity: &Arc<Activity>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     match version {
-        Version::One => socket.report_reads_to(activity.clone()),
-        Version::Two => activity.set_idle(),
+        Version::Http1 => socket.report_reads_to(activity.clone()),
+        Version::Http2 => activity.set_idle(),
     }
     let socket = TokioIo::new(socket);
-    let streams = (version == Version::Two).then(|| activity.clone());
+    let streams = (version == Version::Http2).then(|| activity.clone());
     let shared = state.clone();
     let handover = Handover::new(state.stopping.clone());
     let offered = handover.clone();
@@ -263,10 +263,11 @@ async fn serve_requests(
         let client = shared.proxies.client_address(client, request.headers());
         let origin = shared.origins.allowed_origin(&request);
         let request = match version {
-            Version::One => request.map(|body| Body::new(DrainOnDropBody::new(body, waits))),
-            Version::Two => request.map(Body::new),
+            Version::Http1 => request.map(|body| Body::new(DrainOnDropBody::new(body, waits))),
+            Version::Http2 => request.map(Body::new),
         };
-        let arrival = Arrival { id: shared.app.ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
+        let arrival =
+            Arrival { id: shared.app.request_ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
         let response = match shedding::try_start(&shared.app, &request) {
             Ok(()) => Either::Left(respond(&shared, arrival, request)),
             Err(stage) => Either::Right(respond_or_shed(shared.clone(), arrival, request, stage)),
@@ -280,8 +281,8 @@ async fn serve_requests(
     });
     let closing = Box::pin(activity.closing.cancelled());
     match version {
-        Version::One => {
-            let timer = RequestTimer { activity: activity.clone(), header_timeout: state.patience.first_bytes };
+        Version::Http1 => {
+            let timer = RequestTimer { activity: activity.clone(), header_timeout: state.timeouts.first_bytes };
             let mut connection =
                 Box::pin(state.http1.clone().timer(timer).serve_connection(socket, service).with_upgrades());
             match futures_util::future::select(&mut connection, closing).await {
@@ -294,7 +295,7 @@ async fn serve_requests(
             drop(connection);
             handover.serve().await;
         }
-        Version::Two => {
+        Version::Http2 => {
             let mut connection = Box::pin(state.http2.serve_connection(socket, service));
             if let Either::Left((result, _)) = futures_util::future::select(&mut connection, closing).await {
                 return Ok(result?);

@@ -36,9 +36,9 @@ use tokio::time::Instant;
 pub(crate) enum CallEnding {
     /// The upstream sent a complete response, and its reported usage is charged. As with the providers' own billing, an
     /// upstream error costs nothing unless it reports usage.
-    Answered { http_status: u16, usage: Usage },
+    Completed { http_status: u16, usage: Usage },
     /// The response was interrupted after the given usage.
-    Cut { http_status: u16, usage: Usage, by: InterruptSource },
+    Interrupted { http_status: u16, usage: Usage, by: InterruptSource },
     /// The upstream had just closed the connection, so it did not read the request.
     Unread,
     /// No response arrived and the outcome is unknown, so the whole reservation is charged.
@@ -52,7 +52,7 @@ pub(crate) enum InterruptSource {
     Upstream,
     /// The gateway, because of an upstream problem. The upstream may take a moment to notice, so the reservation is
     /// kept for that time.
-    Us,
+    Gateway,
     /// The gateway, because the client disconnected. The reservation is kept as for `Gateway`.
     Client,
 }
@@ -61,8 +61,8 @@ impl InterruptSource {
     /// Returns the party that interrupted a call that failed with `error`.
     pub(crate) fn from_error(error: &Error) -> Self {
         match error {
-            Error::UpstreamUnreachable | Error::UpstreamCut | Error::UpstreamClosed => Self::Upstream,
-            _ => Self::Us,
+            Error::UpstreamUnreachable | Error::UpstreamInterrupted | Error::UpstreamClosed => Self::Upstream,
+            _ => Self::Gateway,
         }
     }
 }
@@ -80,7 +80,7 @@ impl UsageLearner {
         if let Some(choices) = self.choices {
             self.pool.typical_output.record(usage.completion / choices.max(1));
         }
-        self.pool.counted_prompts.record(used.tokens - used.output_tokens, prompt_counted);
+        self.pool.charged_token_ratio.record(used.tokens - used.output_tokens, prompt_counted);
     }
 }
 
@@ -101,9 +101,9 @@ pub(crate) struct CallTerms {
     /// The endpoint type, unless it is chat or embeddings. `usage_estimate` is set if the call's size is known from its
     /// request.
     pub(crate) kind: Option<&'static EndpointKind>,
-    pub(crate) measure: Option<Box<UsageEstimate>>,
+    pub(crate) usage_estimate: Option<Box<UsageEstimate>>,
     /// The cell that receives the call's usage if the response completes.
-    pub(crate) used: Option<UsageCell>,
+    pub(crate) usage_cell: Option<UsageCell>,
     /// Whether the cloud processes the call in one region and the price has a regional surcharge. Cloud responses do
     /// not report this.
     pub(crate) in_region: bool,
@@ -115,7 +115,7 @@ pub(crate) struct CallTerms {
     /// The cost that is charged instead of the expected cost if the call's outcome is unknown.
     pub(crate) worst_nano_usd: Option<u64>,
     /// The pool that updates its typical usage from this call.
-    pub(crate) learns: Option<UsageLearner>,
+    pub(crate) learner: Option<UsageLearner>,
     /// The permit to test a target that has become unresponsive.
     pub(crate) trial: Option<Arc<TrialPermit>>,
     /// The guardrail matches, or `None` if guardrails do not screen the call.
@@ -163,13 +163,13 @@ pub(crate) struct Call {
     wait: Duration,
     started_us: u64,
     /// The most recent bytes of a response that was bought from a supplier.
-    last_heard: Vec<u8>,
+    response_tail: Vec<u8>,
     /// The provider's own ID for the request.
-    id_at_provider: Option<Arc<str>>,
+    provider_request_id: Option<Arc<str>>,
     /// Whether every build in the cluster can read journal records that include pricing terms.
-    notes_terms: bool,
+    records_terms: bool,
     /// Whether every build of the cluster reads version 9 of the journal.
-    notes_all_terms: bool,
+    records_all_terms: bool,
     /// Whether the supplier charges nothing for the call.
     is_free: bool,
 }
@@ -183,10 +183,10 @@ impl Call {
         terms: Box<CallTerms>,
     ) -> Self {
         app.metrics.in_flight.inc();
-        app.running.start(&open.intent().pool, open.intent().key_id);
+        app.running_calls.start(&open.intent().pool, open.intent().key_id);
         let is_call = !terms.uses_batch_service();
         if is_call {
-            target.pace.consume(admitted.spend.tokens);
+            target.pacer.consume(admitted.spend.tokens);
         }
         // Rate limits may reserve fewer input tokens than the prompt has.
         let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
@@ -204,14 +204,14 @@ impl Call {
             open: Some(Box::new(open)),
             metrics: app.metrics.clone(),
             prices: app.prices.clone(),
-            running: app.running.clone(),
+            running: app.running_calls.clone(),
             cancel_grace: app.client.cancel_grace,
             is_last: true,
             started_us: base::clock::boot_us(),
-            last_heard: Vec::new(),
-            id_at_provider: None,
-            notes_terms: app.admission.has_release(3),
-            notes_all_terms: app.admission.has_release(4),
+            response_tail: Vec::new(),
+            provider_request_id: None,
+            records_terms: app.admission.has_release(3),
+            records_all_terms: app.admission.has_release(4),
             is_free: false,
         }
     }
@@ -223,7 +223,7 @@ impl Call {
 
     /// Records that the upstream responded, along with the provider's request ID, if any.
     pub(crate) fn mark_responded(&mut self, provider_request_id: Option<&str>) {
-        self.id_at_provider = provider_request_id.map(Arc::from);
+        self.provider_request_id = provider_request_id.map(Arc::from);
         self.terms.trace.iter_mut().for_each(CallTrace::mark_responded);
     }
 
@@ -239,8 +239,8 @@ impl Call {
 
     /// Returns the usage according to the part of the response that was received.
     pub(crate) fn usage(&self, seen: &mut ResponseSummary) -> Usage {
-        match self.terms.measure {
-            Some(_) => self.endpoint_usage(&seen.told),
+        match self.terms.usage_estimate {
+            Some(_) => self.endpoint_usage(&seen.endpoint_usage),
             None => seen.usage(self.terms.prompt_tokens, self.terms.used_max),
         }
     }
@@ -251,17 +251,17 @@ impl Call {
         let used = |measure: &UsageEstimate| {
             measure.final_usage(reported, price.has_token_price(), price.has_unit_price(measure.kind.unit))
         };
-        self.terms.measure.as_deref().map(used).unwrap_or_default()
+        self.terms.usage_estimate.as_deref().map(used).unwrap_or_default()
     }
 
     /// Returns a cell that receives the call's usage when the response completes.
     pub(crate) fn usage_cell(&mut self) -> UsageCell {
-        self.terms.used.insert(Arc::default()).clone()
+        self.terms.usage_cell.insert(Arc::default()).clone()
     }
 
     /// Records a provider request ID that arrives after the response headers.
     pub(crate) fn set_provider_request_id(&mut self, id: &str) {
-        self.id_at_provider = self.notes_terms.then(|| id.into());
+        self.provider_request_id = self.records_terms.then(|| id.into());
     }
 
     /// Limits the usage that an upstream reported to plausible values.
@@ -272,13 +272,13 @@ impl Call {
     /// Compares the gateway's own input token count with the upstream's count.
     pub(crate) fn compare_token_counts(&self, seen: &ResponseSummary) {
         if let Some(usage) = &seen.usage {
-            self.metrics.counting.record(seen.written.tokenizer(), self.terms.prompt_tokens, usage.prompt);
+            self.metrics.token_accuracy.record(seen.output_meter.tokenizer(), self.terms.prompt_tokens, usage.prompt);
         }
     }
 
     /// Returns whether the request passed the gate.
     pub(crate) fn gate_status(&self) -> GateStatus {
-        self.gate.lock().passed
+        self.gate.lock().status
     }
 
     /// Records that the upstream has started to send content. This marks the target as healthy, so that a probe does
@@ -302,10 +302,10 @@ impl Call {
     pub(crate) fn detect_preemption(&mut self, bytes: &[u8]) {
         if self.terms.deal.as_ref().is_some_and(Deal::is_bought) {
             // Keep the tail of the previous chunk, because the notice may span two chunks.
-            self.last_heard.extend_from_slice(bytes);
-            self.is_free |= memmem::find(&self.last_heard, PREEMPTED_MARKER).is_some();
-            let kept = self.last_heard.len().saturating_sub(PREEMPTED_MARKER.len());
-            self.last_heard.drain(..kept);
+            self.response_tail.extend_from_slice(bytes);
+            self.is_free |= memmem::find(&self.response_tail, PREEMPTED_MARKER).is_some();
+            let kept = self.response_tail.len().saturating_sub(PREEMPTED_MARKER.len());
+            self.response_tail.drain(..kept);
         }
     }
 
@@ -326,7 +326,7 @@ impl Call {
 
     fn close(&mut self, ending: CallEnding) {
         let Some(mut open) = self.open.take() else { return };
-        if let CallEnding::Answered { http_status, .. } = ending {
+        if let CallEnding::Completed { http_status, .. } = ending {
             self.record_response_start((200..300).contains(&http_status));
         }
         self.pending = None;
@@ -339,17 +339,17 @@ impl Call {
             let mut gate_state = self.gate.lock();
             let probe = gate_state.probe.take();
             if let Some(end) =
-                call_end(gate_state.passed, &ending, &gate_state.target).filter(|_| !self.terms.uses_batch_service())
+                call_end(gate_state.status, &ending, &gate_state.target).filter(|_| !self.terms.uses_batch_service())
             {
                 if end == CallEnd::Ok {
                     gate_state.target.forbidden.clear();
                 }
-                gate_state.target.calls.count(end);
+                gate_state.target.outcomes.count(end);
                 if probe.is_some() || !(gate_state.is_duplicate_failure && end == CallEnd::Failed) {
                     gate_state.circuits.record(&gate_state.target.name, end, probe);
                 }
             }
-            (gate_state.admitted.take(), gate_state.passed, gate_state.target.clone())
+            (gate_state.permit.take(), gate_state.status, gate_state.target.clone())
         };
         self.metrics.in_flight.dec();
         self.running.end(&open.intent().pool, open.intent().key_id);
@@ -357,18 +357,19 @@ impl Call {
             trace_end(trace, open.intent(), &target, &ending, self.terms.streamed);
         }
         let decision = self.terms.decision.take();
-        if passed == GateStatus::Yes {
+        if passed == GateStatus::Passed {
             self.settle(*open, admitted, (&ending, &target), decision);
             return;
         }
         // A request that reached its gate too late is admitted again and gets a new decision.
-        if let Some(mut decision) = decision.filter(|_| passed == GateStatus::NotYet) {
+        if let Some(mut decision) = decision.filter(|_| passed == GateStatus::Pending) {
             let has_disconnected = matches!(
                 ending,
-                CallEnding::Cut { by: InterruptSource::Client, .. }
+                CallEnding::Interrupted { by: InterruptSource::Client, .. }
                     | CallEnding::Unknown { by: InterruptSource::Client }
             );
-            decision.facts.end = if has_disconnected { AttemptEnd::Left } else { AttemptEnd::Unreached };
+            decision.details.end =
+                if has_disconnected { AttemptEnd::ClientDisconnected } else { AttemptEnd::ConnectFailed };
             open.set_decision(decision);
         }
         // Dropping an admission that was never used refunds it in full.
@@ -384,8 +385,8 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let usage = Usage { prompt: self.terms.prompt_tokens, basis: UsageBasis::Counted, ..Usage::default() };
-        self.close(if self.terms.streamed && self.terms.measure.is_none() {
-            CallEnding::Cut { http_status: 0, usage, by: InterruptSource::Client }
+        self.close(if self.terms.streamed && self.terms.usage_estimate.is_none() {
+            CallEnding::Interrupted { http_status: 0, usage, by: InterruptSource::Client }
         } else {
             CallEnding::Unknown { by: InterruptSource::Client }
         });
@@ -397,14 +398,16 @@ fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEn
     let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
     let model = target.upstream_model(&intent.model);
     let mut attributes = vec![
-        ("gen_ai.operation.name", AttributeValue::Word(trace.operation())),
-        ("gen_ai.provider.name", AttributeValue::Word(provider)),
+        ("gen_ai.operation.name", AttributeValue::StaticText(trace.operation())),
+        ("gen_ai.provider.name", AttributeValue::StaticText(provider)),
         ("gen_ai.request.model", AttributeValue::Text(model.clone())),
         ("tokligence.target", AttributeValue::Text(target.name.clone())),
     ];
     let (status, usage, is_error) = match ending {
-        CallEnding::Answered { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
-        CallEnding::Cut { http_status, usage, by } => (*http_status, Some(usage), *by == InterruptSource::Upstream),
+        CallEnding::Completed { http_status, usage } => (*http_status, Some(usage), *http_status >= 400),
+        CallEnding::Interrupted { http_status, usage, by } => {
+            (*http_status, Some(usage), *by == InterruptSource::Upstream)
+        }
         CallEnding::Unread => (0, None, false),
         CallEnding::Unknown { by } => (0, None, *by == InterruptSource::Upstream),
     };
@@ -421,7 +424,7 @@ fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEn
             if status > 0 {
                 AttributeValue::Text(status.to_string().into())
             } else {
-                AttributeValue::Word("connection")
+                AttributeValue::StaticText("connection")
             },
         ));
     }
@@ -432,21 +435,22 @@ fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEn
 fn call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -> Option<CallEnd> {
     Some(match (passed, ending) {
         // The connection could not be established.
-        (GateStatus::NotYet, CallEnding::Unknown { by: InterruptSource::Upstream }) => CallEnd::Failed,
-        (GateStatus::NotYet | GateStatus::TooLate | GateStatus::Barred | GateStatus::Unprocessed(_), _)
+        (GateStatus::Pending, CallEnding::Unknown { by: InterruptSource::Upstream }) => CallEnd::Failed,
+        (GateStatus::Pending | GateStatus::Expired | GateStatus::CircuitOpen | GateStatus::Unprocessed(_), _)
         | (_, CallEnding::Unread) => {
             return None;
         }
-        (_, CallEnding::Answered { http_status: 200..=399, .. }) => CallEnd::Ok,
+        (_, CallEnding::Completed { http_status: 200..=399, .. }) => CallEnd::Ok,
         // With a rejected provider API key, the target can serve no requests.
-        (_, CallEnding::Answered { http_status: 401 | 500.., .. }) => CallEnd::Failed,
-        (_, CallEnding::Answered { http_status: 403, .. }) if target.forbidden.is_key_at_fault() => CallEnd::Failed,
-        (_, CallEnding::Answered { .. }) => CallEnd::Refused,
+        (_, CallEnding::Completed { http_status: 401 | 500.., .. }) => CallEnd::Failed,
+        (_, CallEnding::Completed { http_status: 403, .. }) if target.forbidden.is_key_at_fault() => CallEnd::Failed,
+        (_, CallEnding::Completed { .. }) => CallEnd::Rejected,
         (
             _,
-            CallEnding::Cut { by: InterruptSource::Client, .. } | CallEnding::Unknown { by: InterruptSource::Client },
-        ) => CallEnd::Left,
-        (_, CallEnding::Cut { .. } | CallEnding::Unknown { .. }) => CallEnd::Failed,
+            CallEnding::Interrupted { by: InterruptSource::Client, .. }
+            | CallEnding::Unknown { by: InterruptSource::Client },
+        ) => CallEnd::Canceled,
+        (_, CallEnding::Interrupted { .. } | CallEnding::Unknown { .. }) => CallEnd::Failed,
     })
 }
 

@@ -91,7 +91,7 @@ pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
 
 /// A client's WebSocket handshake.
 struct Handshake {
-    asker: SocketContext,
+    context: SocketContext,
     accept: HeaderValue,
     /// The negotiated subprotocol, if the client offered a supported one.
     protocol: Option<HeaderValue>,
@@ -143,7 +143,7 @@ impl Handshake {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let client = head.extensions.get::<Arrival>().and_then(|arrival| arrival.client);
         Ok(Self {
-            asker: SocketContext { app, headers: Arc::new(headers), uri: head.uri, client },
+            context: SocketContext { app, headers: Arc::new(headers), uri: head.uri, client },
             accept,
             protocol,
             upgrade,
@@ -161,7 +161,7 @@ impl Handshake {
     where
         F: Future<Output = ()> + Send,
     {
-        let Self { asker, accept, protocol, upgrade, handover } = self;
+        let Self { context: asker, accept, protocol, upgrade, handover } = self;
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
         headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
@@ -169,7 +169,7 @@ impl Handshake {
         let stopping = handover.stopping.clone();
         let serving = async move {
             let Ok(stream) = upgrade.await else { return };
-            let message_bytes_max = Some(asker.app.bodies.bytes_max);
+            let message_bytes_max = Some(asker.app.body_limits.bytes_max);
             let config = WebSocketConfig::default()
                 .read_buffer_size(16 << 10)
                 .max_message_size(message_bytes_max)
@@ -177,15 +177,14 @@ impl Handshake {
             let key_id = asker.authenticate(group).await.map_or([0; 16], |caller| caller.key_id);
             let stream = MeteredConnection {
                 io: TokioIo::new(stream),
-                memory: asker.app.bodies.memory.buffer_reservation(key_id),
-                refused: None,
+                memory: asker.app.body_limits.memory.buffer_reservation(key_id),
+                rejection: None,
             };
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
             let now = Instant::now();
             let mut check_interval = tokio::time::interval_at(Instant::now() + KEY_CHECK_INTERVAL, KEY_CHECK_INTERVAL);
             check_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            serve(asker, ClientSocket { stream, key_id, stopping, looks: check_interval, opened: now, last_sent: now })
-                .await;
+            serve(asker, ClientSocket { stream, key_id, stopping, check_interval, opened: now, last_sent: now }).await;
         };
         *handover.serving.lock() = Some(Box::pin(serving));
         let mut response = Response::new(Body::empty());
@@ -205,7 +204,7 @@ impl SocketContext {
     }
 
     fn arrival(&self) -> Arrival {
-        Arrival { id: self.app.ids.next(), at_us: base::clock::boot_us(), client: self.client }
+        Arrival { id: self.app.request_ids.next(), at_us: base::clock::boot_us(), client: self.client }
     }
 
     /// Runs a request through the pipeline.
@@ -233,7 +232,7 @@ struct ClientSocket {
     stream: WebSocketStream<MeteredConnection>,
     key_id: [u8; 16],
     stopping: CancellationToken,
-    looks: Interval,
+    check_interval: Interval,
     opened: Instant,
     last_sent: Instant,
 }
@@ -242,10 +241,10 @@ struct ClientSocket {
 enum SocketEvent {
     Text(Bytes),
     /// It is time to check the API key and whether the socket should close.
-    Look,
+    CheckDue,
     /// A message is too large or exceeds the available memory. Nothing more can be read.
     TooLarge(Error),
-    Gone,
+    Closed,
 }
 
 impl ClientSocket {
@@ -253,7 +252,7 @@ impl ClientSocket {
     async fn next(&mut self, should_read: bool) -> SocketEvent {
         loop {
             let message = tokio::select! {
-                _ = self.looks.tick() => return SocketEvent::Look,
+                _ = self.check_interval.tick() => return SocketEvent::CheckDue,
                 message = self.stream.next(), if should_read => message,
             };
             match message {
@@ -267,7 +266,7 @@ impl ClientSocket {
                     return SocketEvent::TooLarge(Error::BodyTooLarge { limit });
                 }
                 Some(Ok(Message::Close(_)) | Err(_)) | None => {
-                    return self.stream.get_mut().refused.take().map_or(SocketEvent::Gone, SocketEvent::TooLarge);
+                    return self.stream.get_mut().rejection.take().map_or(SocketEvent::Closed, SocketEvent::TooLarge);
                 }
             }
         }
@@ -321,7 +320,7 @@ impl SseDataParser {
         impl EventInspector for EventCollector {
             fn inspect(&mut self, data: &[u8]) -> EventAction {
                 self.0.extend(data.starts_with(b"{").then(|| String::from_utf8_lossy(data).into_owned()));
-                EventAction::All
+                EventAction::Forward
             }
             fn is_done(&self) -> bool {
                 false

@@ -39,7 +39,7 @@ struct WaitingClient {
     id: RequestId,
     wire: Wire,
     /// The timer for the next ping. It is set once an upstream is called.
-    alarm: Option<Pin<Box<Sleep>>>,
+    ping_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl KeepaliveFuture {
@@ -50,7 +50,7 @@ impl KeepaliveFuture {
         wire: Wire,
         serving: BoxFuture<'static, Response<Body>>,
     ) -> Self {
-        Self { waiting: Some(WaitingClient { serving, app, id, wire, alarm: None }), called }
+        Self { waiting: Some(WaitingClient { serving, app, id, wire, ping_timer: None }), called }
     }
 }
 
@@ -84,7 +84,7 @@ impl WaitingClient {
     /// Returns `Ready` when the client has been idle long enough to need a ping.
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ping_after = self.app.client.ping_after;
-        let timer = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
+        let timer = self.ping_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
         ready!(timer.as_mut().poll(cx));
         timer.as_mut().reset(Instant::now() + ping_after);
         Poll::Ready(())
@@ -98,9 +98,9 @@ enum KeepaliveBody {
     /// The response is a stream, which is forwarded.
     Stream(Body),
     /// The response is not a stream, and is sent as a single event.
-    Whole(BoxFuture<'static, Bytes>),
+    Buffered(BoxFuture<'static, Bytes>),
     /// The body is complete.
-    Over,
+    Done,
 }
 
 impl fmt::Debug for KeepaliveBody {
@@ -129,12 +129,12 @@ impl http_body::Body for KeepaliveBody {
                     return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(ping)))));
                 }
                 Self::Stream(body) => return Pin::new(body).poll_frame(cx),
-                Self::Whole(event) => {
+                Self::Buffered(event) => {
                     let event = ready!(event.as_mut().poll(cx));
-                    *this = Self::Over;
+                    *this = Self::Done;
                     return Poll::Ready(Some(Ok(Frame::data(event))));
                 }
-                Self::Over => return Poll::Ready(None),
+                Self::Done => return Poll::Ready(None),
             }
         }
     }
@@ -147,7 +147,7 @@ impl KeepaliveBody {
         if head.status.is_success() && media_type.starts_with(b"text/event-stream") {
             return Self::Stream(body);
         }
-        Self::Whole(Box::pin(async move {
+        Self::Buffered(Box::pin(async move {
             let body = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
             Bytes::from(rejection_event(wire, head.status, &body))
         }))

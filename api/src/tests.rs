@@ -219,7 +219,7 @@ async fn a_stopping_node_finishes_running_requests_and_accepts_no_more() {
         rest.push_str(std::str::from_utf8(&chunk).unwrap());
     }
     assert!(rest.ends_with("data: [DONE]\n\n"), "{rest}");
-    assert_eq!(gateway.drained().await, crate::DrainOutcome::Whole);
+    assert_eq!(gateway.drained().await, crate::DrainOutcome::Complete);
 }
 
 #[tokio::test]

@@ -114,7 +114,7 @@ impl ToolCosts {
     /// Returns the cap that a request starts with, or `None` if no tool needs one.
     pub(crate) fn initial_cap(&self, default: u32) -> Option<ToolCap> {
         let maximum = self.capped_tools().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
-        Some(ToolCap { default, most: maximum })
+        Some(ToolCap { default, max: maximum })
     }
 
     /// Returns the reservation for the tools whose calls `cap` limits.

@@ -17,7 +17,7 @@ pub(crate) fn wall_us() -> u64 {
 }
 
 /// Returns the time elapsed since a timestamp from [`boot_us`].
-pub(crate) fn since(earlier_us: u64) -> Duration {
+pub(crate) fn elapsed_since(earlier_us: u64) -> Duration {
     Duration::from_micros(boot_us().saturating_sub(earlier_us))
 }
 

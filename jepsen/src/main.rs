@@ -134,8 +134,8 @@ fn list() -> String {
         text.push_str(&format!("{title}\n"));
         rows.iter().for_each(|(name, about)| text.push_str(&format!("  {name:<16} {about}\n")));
     };
-    section("workloads", workload::WORKLOADS.iter().map(|workload| (workload.name, workload.about)).collect());
-    section("nemeses", nemesis::NEMESES.iter().map(|nemesis| (nemesis.name, nemesis.about)).collect());
+    section("workloads", workload::WORKLOADS.iter().map(|workload| (workload.name, workload.description)).collect());
+    section("nemeses", nemesis::NEMESES.iter().map(|nemesis| (nemesis.name, nemesis.description)).collect());
     let all: Vec<&str> = nemesis::ADMINISTRATION_ALL.iter().map(|nemesis| nemesis.name).collect();
     section("nemesis groups", vec![(nemesis::ADMINISTRATION, &format!("operator tasks: {}", all.join(", ")))]);
     for (title, property) in [("safety checkers", Property::Safety), ("timing checkers", Property::Timing)] {
@@ -187,9 +187,9 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
         "unknown self-test; the self-tests are: {names}"
     );
     for sabotage in selftest::SABOTAGES.iter().filter(chosen) {
-        let selftest::Detection::Run { nodes, time_s, seed, workload, nemesis, checker } = sabotage.seen else {
-            let selftest::Detection::Test(test) = sabotage.seen else { continue };
-            print_text(&format!("{:<16} {:<56} by simulation: {test}\n", sabotage.name, sabotage.about))?;
+        let selftest::Detection::Run { nodes, time_s, seed, workload, nemesis, checker } = sabotage.detection else {
+            let selftest::Detection::Test(test) = sabotage.detection else { continue };
+            print_text(&format!("{:<16} {:<56} by simulation: {test}\n", sabotage.name, sabotage.description))?;
             continue;
         };
         let plan = run::Plan {
@@ -215,7 +215,7 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
         let invalid: Vec<String> = invalid.filter_map(|one| one["checker"].as_str().map(str::to_owned)).collect();
         let (is_expected, description) = selftest::evaluate(sabotage, checker, &invalid);
         let word = if is_expected { "as expected" } else { "UNEXPECTED" };
-        print_text(&format!("{:<16} {:<56} {word}: {description}\n", sabotage.name, sabotage.about))?;
+        print_text(&format!("{:<16} {:<56} {word}: {description}\n", sabotage.name, sabotage.description))?;
         all = all.max(if is_expected { Verdict::Valid } else { Verdict::Invalid });
     }
     Ok(all)

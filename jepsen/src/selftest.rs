@@ -24,8 +24,8 @@ pub(crate) enum Detection {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sabotage {
     pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
-    pub(crate) seen: Detection,
+    pub(crate) description: &'static str,
+    pub(crate) detection: Detection,
 }
 
 /// The sabotage name that selects the build without any defect.
@@ -44,83 +44,83 @@ const fn run(
 pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: NO_SABOTAGE,
-        about: "no defect",
-        seen: run(3, 60, ("burst,capacity,register", "isolate-leader,transfer,power-loss"), ""),
+        description: "no defect",
+        detection: run(3, 60, ("burst,capacity,register", "isolate-leader,transfer,power-loss"), ""),
     },
     Sabotage {
         name: "rule-a",
-        about: "leased units do not occupy the bucket",
-        seen: run(3, 80, ("burst", "none"), "curve"),
+        description: "leased units do not occupy the bucket",
+        detection: run(3, 80, ("burst", "none"), "curve"),
     },
     Sabotage {
         name: "rule-b",
-        about: "a holder does not check whether its lease has expired",
-        seen: Detection::Test("schedules::with_rule_b_off_a_cut_off_holder_admits_past_its_lease"),
+        description: "a holder does not check whether its lease has expired",
+        detection: Detection::Test("schedules::with_rule_b_off_a_cut_off_holder_admits_past_its_lease"),
     },
     Sabotage {
         name: "rule-c",
-        about: "a lease starts at the reply instead of the request",
-        seen: Detection::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
+        description: "a lease starts at the reply instead of the request",
+        detection: Detection::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
     },
     Sabotage {
         name: "rule-d",
-        about: "units of an expired lease return to the bucket",
-        seen: Detection::Test("schedules::with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again"),
+        description: "units of an expired lease return to the bucket",
+        detection: Detection::Test("schedules::with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again"),
     },
     Sabotage {
         name: "rule-e",
-        about: "the bucket refills by the leader's own clock",
-        seen: run(3, 40, ("burst", "transfer"), "curve"),
+        description: "the bucket refills by the leader's own clock",
+        detection: run(3, 40, ("burst", "transfer"), "curve"),
     },
     Sabotage {
         name: "rule-f",
-        about: "a refund is not capped at the bucket's earlier headroom",
-        seen: run(3, 40, ("burst", "none"), "curve refunds"),
+        description: "a refund is not capped at the bucket's earlier headroom",
+        detection: run(3, 40, ("burst", "none"), "curve refunds"),
     },
     Sabotage {
         name: "rule-g",
-        about: "the clock is not read again before the request is written",
-        seen: Detection::Test("schedules::with_rule_g_off_a_stopped_process_writes_after_its_lease"),
+        description: "the clock is not read again before the request is written",
+        detection: Detection::Test("schedules::with_rule_g_off_a_stopped_process_writes_after_its_lease"),
     },
     Sabotage {
         name: "rule-k",
-        about: "a second probe is granted while one is in flight",
-        seen: run(3, 60, ("circuit", "none"), "probes"),
+        description: "a second probe is granted while one is in flight",
+        detection: run(3, 60, ("circuit", "none"), "probes"),
     },
     Sabotage {
         name: "rule-u",
-        about: "a full bucket admits a request of any size",
-        seen: run(3, 15, ("oversized", "none"), "curve"),
+        description: "a full bucket admits a request of any size",
+        detection: run(3, 15, ("oversized", "none"), "curve"),
     },
     Sabotage {
         name: "skip-sync",
-        about: "writes are acknowledged without sync_data",
-        seen: run(1, 40, ("register,capacity", "power-loss"), ""),
+        description: "writes are acknowledged without sync_data",
+        detection: run(1, 40, ("register,capacity", "power-loss"), ""),
     },
     Sabotage {
         name: "leak-on-cancel",
-        about: "a client that disconnects leaks its permit",
-        seen: run(1, 20, ("capacity", "none"), "quiet"),
+        description: "a client that disconnects leaks its permit",
+        detection: run(1, 20, ("capacity", "none"), "quiet"),
     },
     Sabotage {
         name: "repeat-rows",
-        about: "usage records are stored twice",
-        seen: run(1, 15, ("capacity", "none"), "usage"),
+        description: "usage records are stored twice",
+        detection: run(1, 15, ("capacity", "none"), "usage"),
     },
     Sabotage {
         name: "stale-read",
-        about: "admin reads use the node's possibly stale copy",
-        seen: run(3, 60, ("register,capacity", "isolate-leader"), "register"),
+        description: "admin reads use the node's possibly stale copy",
+        detection: run(3, 60, ("register,capacity", "isolate-leader"), "register"),
     },
     Sabotage {
         name: "clock-from-zero",
-        about: "a restarted leader's timestamps start again from 0",
-        seen: run(3, 40, ("contended", "restart-leader"), "useful"),
+        description: "a restarted leader's timestamps start again from 0",
+        detection: run(3, 40, ("contended", "restart-leader"), "useful"),
     },
     Sabotage {
         name: crate::db::NO_PRIORITY,
-        about: "the queue is first come, first served",
-        seen: run(3, 30, ("priority", "kill,isolate"), "order"),
+        description: "the queue is first come, first served",
+        detection: run(3, 30, ("priority", "kill,isolate"), "order"),
     },
 ];
 

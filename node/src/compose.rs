@@ -47,14 +47,14 @@ pub(crate) struct Node {
     admin: Admin,
     batches: Batches,
     /// The authentication for the console.
-    door: CookieAuth,
+    cookie_auth: CookieAuth,
     group: Group<Replica>,
     identity: Identity,
     journal: Journal,
     listener: TcpListener,
     http: Http,
-    kept: (RetentionDays, DecisionRetention),
-    responses_hours: u64,
+    retention: (RetentionDays, DecisionRetention),
+    response_retention_hours: u64,
     data: DataDir,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct RunningNode {
     stop_accepting: CancellationToken,
     server: JoinHandle<DrainOutcome>,
     /// The task that runs batch requests, and the time that it may keep running after shutdown starts.
-    lines: (JoinHandle<()>, Duration),
+    batch_worker: (JoinHandle<()>, Duration),
     identity: Identity,
     group: Group<Replica>,
     data: DataDir,
@@ -117,19 +117,19 @@ impl Node {
             admission,
             identity: identity.clone(),
             journal: journal.clone(),
-            board: capacity.clone(),
+            limit_status: capacity.clone(),
             circuits: capacity.circuits(&api.circuit),
-            answers: capacity.idempotency_store(data.path().join("answers"), &api.idempotency),
-            uploads: data.path().to_owned(),
+            response_store: capacity.idempotency_store(data.path().join("answers"), &api.idempotency),
+            upload_dir: data.path().to_owned(),
             prices: prices.clone(),
             metrics: Arc::new(metrics),
-            doubles: duplicates,
+            duplicates,
             webhook,
         };
         let app = App::new(&api, parts)?;
         app.renew_tokens();
         engine::replica_watch::start(&app, capacity.leader().clone());
-        app.caches.reload().await;
+        app.cache_settings.reload().await;
         let batches = Batches::new(&api, app.clone(), (*group).clone(), data.path()).map_err(anyhow::Error::msg)?;
         let admin_key = reveal_secret("admin_key", &api.identity.admin_key)?;
         let key = AdminKey::new(&admin_key);
@@ -139,14 +139,14 @@ impl Node {
             app,
             admin,
             batches,
-            door: CookieAuth::new(&admin_key),
+            cookie_auth: CookieAuth::new(&admin_key),
             group,
             identity,
             journal,
             listener,
             http: api.http,
-            kept: retention(&api.usage),
-            responses_hours: api.responses.retention_hours,
+            retention: retention(&api.usage),
+            response_retention_hours: api.responses.retention_hours,
             data,
         })
     }
@@ -167,8 +167,20 @@ impl Node {
     ///
     /// Returns an error if the node cannot start serving.
     pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<RunningNode> {
-        let Self { app, admin, batches, door, group, identity, journal, listener, http, kept, responses_hours, data } =
-            self;
+        let Self {
+            app,
+            admin,
+            batches,
+            cookie_auth: door,
+            group,
+            identity,
+            journal,
+            listener,
+            http,
+            retention: kept,
+            response_retention_hours: responses_hours,
+            data,
+        } = self;
         let address = listener.local_addr().context("failed to get the address of the HTTP listener")?;
         let jobs = app.jobs();
         let database = identity.database();
@@ -199,7 +211,7 @@ impl Node {
             address,
             stop_accepting,
             server: tokio::spawn(server),
-            lines: batch_worker,
+            batch_worker,
             identity,
             group,
             data,
@@ -215,7 +227,7 @@ impl RunningNode {
 
     /// Waits until the node cannot continue, and returns the reason.
     pub(crate) async fn wait_for_failure(&mut self) -> String {
-        let mut fatal = self.group.fatal();
+        let mut fatal = self.group.watch_fatal_error();
         tokio::select! {
             ended = &mut self.server => match ended {
                 Ok(_) => "the HTTP listener stopped".to_owned(),
@@ -242,15 +254,15 @@ impl RunningNode {
         self.transfer_leadership().await;
         self.stop_accepting.cancel();
         let (served, batch_result) =
-            tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
+            tokio::join!(&mut self.server, tokio::time::timeout(self.batch_worker.1, &mut self.batch_worker.0));
         if batch_result.is_err() {
             tracing::warn!(
                 "some batch requests did not finish within `http.drain_timeout_ms`; other nodes will retry them"
             );
         }
         match served {
-            Ok(DrainOutcome::Whole) => {}
-            Ok(DrainOutcome::Cut) => tracing::warn!(
+            Ok(DrainOutcome::Complete) => {}
+            Ok(DrainOutcome::TimedOut) => tracing::warn!(
                 "some requests were interrupted because they did not finish within `http.drain_timeout_ms`"
             ),
             Err(error) => tracing::error!(%error, "the HTTP listener failed"),
@@ -304,7 +316,7 @@ async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Job
         redis_url: redis_address(api).map_err(anyhow::Error::msg)?,
         snapshot: Some(data.path().join("keys.snapshot")),
         snapshot_refresh: Duration::from_millis(api.identity.snapshot_refresh_ms),
-        believed: Duration::from_millis(api.identity.cache_ttl_ms),
+        cache_ttl: Duration::from_millis(api.identity.cache_ttl_ms),
         keys_in_memory: usize::try_from(api.identity.cached_keys).unwrap_or(usize::MAX),
         mode: api.identity.degraded_mode,
         jobs: jobs.clone(),
@@ -322,8 +334,12 @@ async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Job
 
 fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<Journal> {
     let sync_every = Duration::from_millis(usage.sync_interval_ms);
-    let options =
-        JournalOptions { node, sync_every, keep_bytes: usage.journal_keep_mb << 20, ..JournalOptions::default() };
+    let options = JournalOptions {
+        node,
+        sync_interval: sync_every,
+        keep_bytes: usage.journal_keep_mb << 20,
+        ..JournalOptions::default()
+    };
     Ok(Journal::open(&data.path().join("usage"), &options)?)
 }
 
@@ -346,7 +362,7 @@ fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
 /// Returns the retention limits for usage records and for scheduling decisions.
 fn retention(usage: &Usage) -> (RetentionDays, DecisionRetention) {
     (
-        RetentionDays { rows: usage.retention_days, sums: usage.sums_retention_days },
+        RetentionDays { records: usage.retention_days, totals: usage.sums_retention_days },
         DecisionRetention { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
     )
 }
@@ -372,7 +388,7 @@ async fn start_group(
 fn options(raft: &raft::config::Config, api: &gateway_config::Config, start_count: u64) -> Options {
     Options {
         node: NodeId(raft.node.id),
-        life: start_count,
+        start_number: start_count,
         degraded_after: Duration::from_millis(raft.cluster.degraded_after_ms),
         ..Options::from_config(api)
     }

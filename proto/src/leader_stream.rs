@@ -13,16 +13,16 @@ use std::sync::Arc;
 impl From<&NodeMessage> for peer::Contact {
     fn from(contact: &NodeMessage) -> Self {
         Self {
-            who: Some((&contact.who).into()),
+            who: Some((&contact.lease_id).into()),
             number: contact.number,
-            sent_us: contact.sent.0,
+            sent_us: contact.sent_at.0,
             report: Some((&contact.report).into()),
             queued: contact.queued.iter().map(Into::into).collect(),
             lease_requests: contact.lease_requests.iter().map(Into::into).collect(),
             day: contact.windows.day,
             month: contact.windows.month,
-            slices: contact.slices.iter().map(Into::into).collect(),
-            recalled: contact.recalled,
+            slices: contact.slice_requests.iter().map(Into::into).collect(),
+            recalled: contact.last_recall,
             deferrable: contact.deferrable,
             quarter: contact.windows.quarter,
         }
@@ -34,15 +34,15 @@ impl TryFrom<peer::Contact> for NodeMessage {
 
     fn try_from(contact: peer::Contact) -> Result<Self, DecodeError> {
         Ok(Self {
-            who: required(contact.who, "who made contact")?.into(),
+            lease_id: required(contact.who, "who made contact")?.into(),
             number: contact.number,
-            sent: BootTime(contact.sent_us),
+            sent_at: BootTime(contact.sent_us),
             windows: Windows { day: contact.day, month: contact.month, quarter: contact.quarter },
             report: required(contact.report, "the report of a contact")?.into(),
             queued: contact.queued.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             lease_requests: contact.lease_requests.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            slices: contact.slices.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            recalled: contact.recalled,
+            slice_requests: contact.slices.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            last_recall: contact.recalled,
             deferrable: contact.deferrable,
         })
     }
@@ -128,8 +128,8 @@ impl From<&Reply> for peer::Reply {
             term: reply.term,
             index: reply.index,
             stamp_us: reply.stamp.0,
-            who: Some((&reply.who).into()),
-            answers_to: reply.answers_to.map(|(number, sent)| peer::Answered { number, sent_us: sent.0 }),
+            who: Some((&reply.lease_id).into()),
+            answers_to: reply.in_reply_to.map(|(number, sent)| peer::Answered { number, sent_us: sent.0 }),
             pools: reply.pools.iter().map(Into::into).collect(),
             decisions: reply.decisions.iter().map(|(seq, decision)| encode_decision(*seq, decision)).collect(),
             recall: reply.recall.number,
@@ -146,8 +146,8 @@ impl TryFrom<peer::Reply> for Reply {
             term: reply.term,
             index: reply.index,
             stamp: Stamp(reply.stamp_us),
-            who: required(reply.who, "whom a reply is for")?.into(),
-            answers_to: reply.answers_to.map(|original| (original.number, BootTime(original.sent_us))),
+            lease_id: required(reply.who, "whom a reply is for")?.into(),
+            in_reply_to: reply.answers_to.map(|original| (original.number, BootTime(original.sent_us))),
             pools: reply.pools.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             decisions: reply.decisions.into_iter().map(decode_decision).collect::<Result<_, _>>()?,
             recall: SliceRecall {
@@ -160,7 +160,7 @@ impl TryFrom<peer::Reply> for Reply {
 
 impl From<&PoolReply> for peer::PoolReply {
     fn from(reply: &PoolReply) -> Self {
-        let Backlog { waiting: [tokens, requests, input, output], levels, rest_us } = &reply.backlog;
+        let Backlog { waiting: [tokens, requests, input, output], levels, backoff_us: rest_us } = &reply.backlog;
         Self {
             pool: reply.pool.0,
             granted: Some((&reply.granted).into()),
@@ -194,7 +194,7 @@ impl TryFrom<peer::PoolReply> for PoolReply {
                     reply.backlog_output_tokens,
                 ],
                 levels: [reply.level_tokens, reply.level_requests, reply.level_input_tokens, reply.level_output_tokens],
-                rest_us: reply.rest_us,
+                backoff_us: reply.rest_us,
             },
         })
     }
@@ -210,7 +210,7 @@ fn encode_decision(seq: u64, decision: &LeaderDecision) -> peer::LeaderDecision 
                 aged: *aged,
             })
         }
-        LeaderDecision::Refused { scope, dimension, retry, retry_us } => {
+        LeaderDecision::Rejected { scope, dimension, retry, retry_us } => {
             peer::leader_decision::Decision::Refused(peer::Refused {
                 scope: Some(scope.into()),
                 dimension: peer::Dimension::from(*dimension).into(),
@@ -231,7 +231,7 @@ fn decode_decision(decision: peer::LeaderDecision) -> Result<(u64, LeaderDecisio
             position: granted.position,
             aged: granted.aged,
         },
-        peer::leader_decision::Decision::Refused(rejection) => LeaderDecision::Refused {
+        peer::leader_decision::Decision::Refused(rejection) => LeaderDecision::Rejected {
             dimension: rejection.dimension().try_into()?,
             scope: required(rejection.scope, "whose limit refused")?.try_into()?,
             retry: required(rejection.retry, "when to come back")?.try_into()?,

@@ -53,17 +53,17 @@ impl From<&Hold> for peer::Hold {
     fn from(hold: &Hold) -> Self {
         Self {
             amounts: Some((&hold.amounts).into()),
-            tenants: hold.tenants,
+            tenants: hold.holds_tenant_limits,
             quota_left: hold.quota_left,
             budget_left: hold.budget_left,
             session_cost_left: hold.session_left[0],
             session_tokens_left: hold.session_left[1],
             slot: hold.slot,
-            day: hold.counted.windows.day,
-            month: hold.counted.windows.month,
-            quotas: hold.counted.quotas,
+            day: hold.counted_quotas.windows.day,
+            month: hold.counted_quotas.windows.month,
+            quotas: hold.counted_quotas.quotas,
             slice: hold.slice.as_ref().map(Into::into),
-            quarter: hold.counted.windows.quarter,
+            quarter: hold.counted_quotas.windows.quarter,
             replica: hold.replica.map(|replica| replica.0),
         }
     }
@@ -75,12 +75,12 @@ impl TryFrom<peer::Hold> for Hold {
     fn try_from(hold: peer::Hold) -> Result<Self, DecodeError> {
         Ok(Self {
             amounts: required(hold.amounts, "the amounts of a hold")?.into(),
-            tenants: hold.tenants,
+            holds_tenant_limits: hold.tenants,
             quota_left: hold.quota_left,
             budget_left: hold.budget_left,
             session_left: [hold.session_cost_left, hold.session_tokens_left],
             slot: hold.slot,
-            counted: CountedQuotas {
+            counted_quotas: CountedQuotas {
                 windows: Windows { day: hold.day, month: hold.month, quarter: hold.quarter },
                 quotas: hold.quotas,
             },

@@ -17,21 +17,20 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     /// No difference was found between this node and the majority.
-    Alike,
+    Consistent,
     /// A majority agrees on a digest that differs from this node's digest.
-    Differs { index: u64 },
+    Diverged { index: u64 },
     /// The digests differ, and no majority agrees on any of them.
-    Unclear { index: u64 },
+    NoMajority { index: u64 },
 }
 
 /// Returns the latest log index for which all the given members have a digest. Returns `None` if there is no such
 /// index, or if their digest formats differ.
 pub fn common_digest_index(statuses: &[&MemberStatus]) -> Option<u64> {
     let (first, others) = statuses.split_first()?;
-    let shared = first
-        .marks
-        .keys()
-        .filter(|index| others.iter().all(|other| other.form == first.form && other.marks.contains_key(index)));
+    let shared = first.digests.keys().filter(|index| {
+        others.iter().all(|other| other.digest_format == first.digest_format && other.digests.contains_key(index))
+    });
     shared.max().copied()
 }
 
@@ -43,17 +42,17 @@ pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
             return;
         }
         let verdict = compare_digests(group.identity().node_id, &group.survey().await);
-        group.set_ledgers_differ(matches!(verdict, Verdict::Unclear { .. }));
+        group.set_ledgers_differ(matches!(verdict, Verdict::NoMajority { .. }));
         match verdict {
-            Verdict::Alike => reporter.success(),
-            Verdict::Differs { index } => {
+            Verdict::Consistent => reporter.success(),
+            Verdict::Diverged { index } => {
                 group.leave(format!(
                     "this node's state differs from the majority's at log index {index}; remove the node and add a \
                      new one"
                 ));
                 return;
             }
-            Verdict::Unclear { index } => {
+            Verdict::NoMajority { index } => {
                 reporter.failure(&"the cluster state differs between nodes");
                 tracing::error!(
                     index,
@@ -68,24 +67,24 @@ pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
 fn compare_digests(own_id: NodeId, members: &[(Member, Option<MemberStatus>)]) -> Verdict {
     let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
     let status = members.iter().find(|(member, _)| member.id == own_id).and_then(|(_, status)| status.as_ref());
-    let Some(status) = status else { return Verdict::Alike };
+    let Some(status) = status else { return Verdict::Consistent };
     let mut unclear = None;
-    for (&index, ours) in status.marks.iter().rev() {
+    for (&index, ours) in status.digests.iter().rev() {
         let mut votes: BTreeMap<u128, BTreeSet<NodeId>> = BTreeMap::new();
         for (member, other) in members.iter().filter(|(member, _)| member.role == Role::Voter) {
-            let other = other.as_ref().filter(|other| other.form == status.form);
-            if let Some(digest) = other.and_then(|other| other.marks.get(&index)) {
+            let other = other.as_ref().filter(|other| other.digest_format == status.digest_format);
+            if let Some(digest) = other.and_then(|other| other.digests.get(&index)) {
                 votes.entry(*digest).or_default().insert(member.id);
             }
         }
         if let Some((digest, _)) = votes.iter().find(|(_, nodes)| nodes.len() * 2 > voters) {
-            return if digest == ours { Verdict::Alike } else { Verdict::Differs { index } };
+            return if digest == ours { Verdict::Consistent } else { Verdict::Diverged { index } };
         }
         if votes.keys().any(|digest| digest != ours) {
             unclear.get_or_insert(index);
         }
     }
-    unclear.map_or(Verdict::Alike, |index| Verdict::Unclear { index })
+    unclear.map_or(Verdict::Consistent, |index| Verdict::NoMajority { index })
 }
 
 #[cfg(test)]
@@ -94,7 +93,7 @@ mod tests {
 
     fn member(id: NodeId, role: Role, marks: &[(u64, u8)]) -> (Member, Option<MemberStatus>) {
         let marks = marks.iter().map(|&(index, digest)| (index, u128::from(digest))).collect();
-        let standing = MemberStatus { marks, ..MemberStatus::default() };
+        let standing = MemberStatus { digests: marks, ..MemberStatus::default() };
         (Member { id, addr: String::new(), role, matched: None }, Some(standing))
     }
 
@@ -105,31 +104,31 @@ mod tests {
     #[test]
     fn only_a_node_that_differs_from_the_majority_is_notified() {
         let all = [voter(1, &[(64, 7), (128, 8)]), voter(2, &[(64, 7), (128, 8)]), voter(3, &[(64, 7), (128, 9)])];
-        assert_eq!(compare_digests(1, &all), Verdict::Alike);
-        assert_eq!(compare_digests(3, &all), Verdict::Differs { index: 128 });
+        assert_eq!(compare_digests(1, &all), Verdict::Consistent);
+        assert_eq!(compare_digests(3, &all), Verdict::Diverged { index: 128 });
         // A learner can also be found to differ, but its digest does not count toward the majority.
         let with_learner = [voter(1, &[(64, 7)]), member(2, Role::Learner, &[(64, 9)])];
-        assert_eq!(compare_digests(1, &with_learner), Verdict::Alike);
-        assert_eq!(compare_digests(2, &with_learner), Verdict::Differs { index: 64 });
+        assert_eq!(compare_digests(1, &with_learner), Verdict::Consistent);
+        assert_eq!(compare_digests(2, &with_learner), Verdict::Diverged { index: 64 });
     }
 
     #[test]
     fn without_a_majority_that_agrees_there_is_only_an_alarm() {
         let two = [voter(1, &[(64, 7)]), voter(2, &[(64, 9)])];
-        assert_eq!(compare_digests(1, &two), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(1, &two), Verdict::NoMajority { index: 64 });
         let mut one_is_down = vec![voter(1, &[(64, 7)]), voter(2, &[(64, 9)]), voter(3, &[])];
         one_is_down[2].1 = None;
-        assert_eq!(compare_digests(2, &one_is_down), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(2, &one_is_down), Verdict::NoMajority { index: 64 });
         let five = [7, 7, 8, 8, 9].map(|digest| voter(u64::from(digest), &[(64, digest)]));
-        assert_eq!(compare_digests(9, &five), Verdict::Unclear { index: 64 });
+        assert_eq!(compare_digests(9, &five), Verdict::NoMajority { index: 64 });
     }
 
     #[test]
     fn digests_of_different_positions_or_formats_are_not_compared() {
         let apart = [voter(1, &[(64, 7)]), voter(2, &[(128, 9)]), voter(3, &[(128, 9)])];
-        assert_eq!(compare_digests(1, &apart), Verdict::Alike);
+        assert_eq!(compare_digests(1, &apart), Verdict::Consistent);
         let mut older = [voter(1, &[(64, 7)]), voter(2, &[(64, 9)]), voter(3, &[(64, 9)])];
-        older[1..].iter_mut().for_each(|(_, standing)| standing.as_mut().unwrap().form = 8);
-        assert_eq!(compare_digests(1, &older), Verdict::Alike);
+        older[1..].iter_mut().for_each(|(_, standing)| standing.as_mut().unwrap().digest_format = 8);
+        assert_eq!(compare_digests(1, &older), Verdict::Consistent);
     }
 }

@@ -69,7 +69,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A running cluster member and the state machine that it drives. Clones refer to the same member.
 #[derive(Debug)]
 pub struct Group<M> {
-    own: Participant,
+    participant: Participant,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -92,14 +92,14 @@ struct Inner {
     stats: Arc<FsyncStats>,
     leadership: watch::Receiver<Leadership>,
     closing: Arc<AtomicBool>,
-    store: crate::store::CloseNotice,
+    store_close_notice: crate::store::CloseNotice,
     lock: parking_lot::Mutex<Option<File>>,
-    dial: Dialer,
+    dialer: Dialer,
     peer_service: Arc<PeerService>,
     /// The address that the peer listener is bound to.
-    peer: Option<SocketAddr>,
+    peer_address: Option<SocketAddr>,
     stop_peers: watch::Sender<bool>,
-    confirmed: membership_check::Confirmations,
+    confirmations: membership_check::Confirmations,
     clocks: clocks::Clocks,
     stalls: stalls::Stalls,
     distances: round_trip::Distances,
@@ -158,7 +158,7 @@ pub struct Metrics {
 
 impl<M> Clone for Group<M> {
     fn clone(&self) -> Self {
-        Self { own: self.own.clone(), machine: PhantomData }
+        Self { participant: self.participant.clone(), machine: PhantomData }
     }
 }
 
@@ -166,7 +166,7 @@ impl<M> Deref for Group<M> {
     type Target = Participant;
 
     fn deref(&self) -> &Participant {
-        &self.own
+        &self.participant
     }
 }
 
@@ -177,7 +177,7 @@ impl<M: Machine> Group<M> {
     /// Returns a [`StartError`] if the member cannot start.
     pub async fn start(settings: impl Into<Settings>, machine: M) -> Result<Self, StartError> {
         let participant = Participant::start(settings.into(), Box::new(machine)).await?;
-        Ok(Self { own: participant, machine: PhantomData })
+        Ok(Self { participant, machine: PhantomData })
     }
 
     /// Calls `read` with this node's state machine. No entry is applied until `read` returns.
@@ -209,7 +209,8 @@ impl Participant {
             let applier = Applier::new(machine, opened.snapshots, fault.clone());
             let identity = opened.identity;
             let credentials = Self::load_credentials(&settings, &identity, &fault, tls.is_some())?;
-            let address_overrides = settings.peer.as_ref().map(|peer| peer.detours.clone()).unwrap_or_default();
+            let address_overrides =
+                settings.peer.as_ref().map(|peer| peer.address_overrides.clone()).unwrap_or_default();
             let dialer = Dialer::new(credentials.clone(), tls, address_overrides);
             let (raft, start_state) = start::start_raft(&settings, &identity, opened.store, applier.clone(), &dialer)
                 .await
@@ -221,14 +222,14 @@ impl Participant {
             jobs.critical("raft-heartbeats", heartbeats::send(raft.clone(), leadership.clone(), heartbeat));
             let lock = parking_lot::Mutex::new(Some(opened.lock));
             let peer_service = Arc::new(PeerService {
-                pass: credentials,
+                credentials,
                 raft: raft.clone(),
                 applier: applier.clone(),
                 leader_inbox: std::sync::OnceLock::new(),
-                shelf: std::sync::OnceLock::new(),
+                response_source: std::sync::OnceLock::new(),
                 settings: std::sync::OnceLock::new(),
                 data_dir: settings.data_dir.clone(),
-                dial: dialer.clone(),
+                dialer: dialer.clone(),
             });
             let peer = listening.as_ref().and_then(|listening| listening.address().ok());
             let stop_peers = watch::Sender::new(false);
@@ -243,13 +244,13 @@ impl Participant {
                 stats,
                 leadership,
                 closing,
-                store,
+                store_close_notice: store,
                 lock,
-                dial: dialer,
+                dialer,
                 peer_service,
-                peer,
+                peer_address: peer,
                 stop_peers,
-                confirmed: membership_check::Confirmations::new(),
+                confirmations: membership_check::Confirmations::new(),
                 clocks: clocks::Clocks::default(),
                 stalls: stalls::Stalls::default(),
                 distances: round_trip::Distances::new(settings.round_trip_max()),
@@ -284,9 +285,9 @@ impl Participant {
         if let Some(error) = self.check_duplicate(settings).await {
             return Err(error);
         }
-        let Inner { raft, dial, fault, closing, jobs, .. } = &*self.inner;
+        let Inner { raft, dialer: dial, fault, closing, jobs, .. } = &*self.inner;
         start::enable_elections(settings, raft, fault, state).await?;
-        if state == start::StartState::Founder {
+        if state == start::StartState::Bootstrap {
             let bootstrap =
                 start::bootstrap(raft.clone(), dial.clone(), settings.members.clone(), fault.clone(), closing.clone());
             jobs.critical("cluster-bootstrap", bootstrap);
@@ -300,13 +301,13 @@ impl Participant {
     /// The check queries the node's registered address. If a different process responds, that process is the real node,
     /// and this process was started from a copy of its data.
     async fn check_duplicate(&self, settings: &Settings) -> Option<StartError> {
-        let Inner { dial, peer, .. } = &*self.inner;
+        let Inner { dialer: dial, peer_address: peer, .. } = &*self.inner;
         let node = settings.node_id;
         let address = peer.and_then(|_| self.member_address(settings.node_id))?;
         let status_call = network::status(dial, node, &address, false);
         let response = tokio::time::timeout(DUPLICATE_CHECK_TIMEOUT, status_call).await.ok()?.ok()?;
-        let is_other = !response.process.is_empty() && response.process != dial.pass.process();
-        is_other.then(|| StartError::RunsElsewhere { node, address, path: settings.data_dir.clone() })
+        let is_other = !response.process.is_empty() && response.process != dial.credentials.process();
+        is_other.then(|| StartError::DuplicateNode { node, address, path: settings.data_dir.clone() })
     }
 
     /// Proposes an entry and waits until it is committed and applied on this node. Returns the entry's term and index,
@@ -351,7 +352,7 @@ impl Participant {
                     let leadership = *self.leadership().borrow();
                     let elsewhere = leadership.leader.filter(|_| !leadership.is_leader);
                     let index = match elsewhere.and_then(|leader| Some((leader, self.member_address(leader)?))) {
-                        Some((leader, address)) => network::read_index(self.dial(), leader, &address).await.ok(),
+                        Some((leader, address)) => network::read_index(self.dialer(), leader, &address).await.ok(),
                         None => self.inner.peer_service.read_index().await,
                     };
                     match index {
@@ -375,7 +376,7 @@ impl Participant {
 
     /// Returns a receiver that gets an error message when a disk error or a state machine fault makes this node leave
     /// the cluster. A normal shutdown does not produce a message.
-    pub fn fatal(&self) -> watch::Receiver<Option<String>> {
+    pub fn watch_fatal_error(&self) -> watch::Receiver<Option<String>> {
         self.inner.fault.watch()
     }
 
@@ -397,17 +398,21 @@ impl Participant {
 
     /// Returns the ID of this node's cluster, or `None` if the node has not joined a cluster yet.
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
-        self.inner.peer_service.pass.cluster().get()
+        self.inner.peer_service.credentials.cluster().get()
     }
 
     /// Returns the clusters that this node's cluster has replaced.
     pub fn replaced_clusters(&self) -> Vec<([u8; 16], ReplacementStatus)> {
-        self.inner.peer_service.pass.replaced_clusters().all()
+        self.inner.peer_service.credentials.replaced_clusters().all()
     }
 
     /// Returns whether a majority has recently confirmed this node's membership.
     pub fn contact(&self) -> membership_check::Contact {
-        if self.inner.peer.is_none() { membership_check::Contact::Confirmed } else { self.inner.confirmed.contact() }
+        if self.inner.peer_address.is_none() {
+            membership_check::Contact::Confirmed
+        } else {
+            self.inner.confirmations.contact()
+        }
     }
 
     /// Returns this node's current Raft progress and disk statistics.
@@ -429,16 +434,16 @@ impl Participant {
 
     /// Returns the address of the peer listener, if this node has one.
     pub fn peer_address(&self) -> Option<SocketAddr> {
-        self.inner.peer
+        self.inner.peer_address
     }
 
     /// Returns the dialer for connections to other members.
-    pub(crate) fn dial(&self) -> &Dialer {
-        &self.inner.dial
+    pub(crate) fn dialer(&self) -> &Dialer {
+        &self.inner.dialer
     }
 
     /// Connects the peer service to this node's leader loop.
-    pub(crate) fn attach(&self, leader_inbox: LeaderInbox) {
+    pub(crate) fn attach_leader_inbox(&self, leader_inbox: LeaderInbox) {
         // The inbox is attached only once, when the loop starts.
         let _ = self.inner.peer_service.leader_inbox.set(leader_inbox);
     }
@@ -446,7 +451,7 @@ impl Participant {
     /// Registers the source of the stored responses that peers can fetch from this node.
     pub fn set_response_source(&self, source: Arc<dyn ResponseSource>) {
         // The source is registered only once, at startup.
-        let _ = self.inner.peer_service.shelf.set(source);
+        let _ = self.inner.peer_service.response_source.set(source);
     }
 
     /// Registers the settings that other members can exchange with this node.
@@ -464,7 +469,7 @@ impl Participant {
     pub fn fetch(&self, node: NodeId, name: [u8; 16]) -> BoxFuture<'_, Result<Option<Vec<u8>>, FetchError>> {
         Box::pin(async move {
             let address = self.member_address(node).ok_or(FetchError::NotMember(node))?;
-            let fetched = network::fetch(self.dial(), node, &address, name).await;
+            let fetched = network::fetch(self.dialer(), node, &address, name).await;
             fetched.map_err(|status| FetchError::Failed(node, status.message().to_owned()))
         })
     }
@@ -524,7 +529,7 @@ impl Participant {
     pub fn backup(&self) -> BoxFuture<'_, Result<Backup, ConsensusError>> {
         Box::pin(async move {
             let stopped = |error: String| ConsensusError::Stopped(self.stop_reason().unwrap_or(error));
-            let Some(cluster_id) = self.inner.peer_service.pass.cluster().get() else {
+            let Some(cluster_id) = self.inner.peer_service.credentials.cluster().get() else {
                 return Err(stopped("this node has not joined a cluster yet".to_owned()));
             };
             let applier = self.inner.applier.clone();
@@ -541,7 +546,7 @@ impl Participant {
         read: impl FnOnce(&Store, &Snapshots) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E> {
         let closed = || std::io::Error::other("this node has left the Raft group");
-        let store = self.inner.store.store().ok_or_else(closed)?;
+        let store = self.inner.store_close_notice.store().ok_or_else(closed)?;
         let snapshots = self.inner.applier.snapshots().clone();
         tokio::task::spawn_blocking(move || read(&store, &snapshots)).await.map_err(std::io::Error::other)?
     }
@@ -564,7 +569,7 @@ impl Participant {
             if let Err(error) = self.inner.raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not shut down cleanly");
             }
-            if !self.inner.store.wait_closed(CLOSE_TIMEOUT).await {
+            if !self.inner.store_close_notice.wait_closed(CLOSE_TIMEOUT).await {
                 tracing::warn!("the Raft log is still being read after shutdown");
             }
             self.inner.lock.lock().take();

@@ -30,14 +30,14 @@ pub struct Event {
     /// The term in which the entry was appended.
     pub term: u64,
     /// The entry's content.
-    pub what: EventPayload,
+    pub payload: EventPayload,
 }
 
 /// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventPayload {
     /// A leader started its term.
-    Leads,
+    NewLeader,
     /// The new membership: each member's ID, its address, and whether it is a voter.
     Members(Vec<(NodeId, String, bool)>),
     /// Operations on the ledger.
@@ -77,7 +77,7 @@ pub enum HistoryError {
     },
     /// This node has not applied the requested index yet.
     #[error("this node has applied the log up to index {applied} and has not reached index {requested} yet")]
-    ToCome {
+    NotApplied {
         /// The requested index.
         requested: u64,
         /// The index of the last applied entry.
@@ -126,7 +126,7 @@ impl Group<Replica> {
         Box::pin(async move {
             let applied = self.applied_index();
             if index > applied {
-                return Err(HistoryError::ToCome { requested: index, applied });
+                return Err(HistoryError::NotApplied { requested: index, applied });
             }
             self.read_storage(move |store, snapshots| replay(store, snapshots, index)).await
         })
@@ -143,11 +143,11 @@ fn read(store: &Store, range: Range<u64>) -> Result<Vec<Event>, HistoryError> {
         let index = entry.log_id.index;
         let term = entry.log_id.leader_id.term;
         let content = match entry.payload {
-            EntryPayload::Blank => EventPayload::Leads,
+            EntryPayload::Blank => EventPayload::NewLeader,
             EntryPayload::Normal(payload) => EventPayload::Ops(proto::decode(&payload.0).map_err(io::Error::other)?),
             EntryPayload::Membership(members) => EventPayload::Members(list_members(&members)),
         };
-        Ok::<_, HistoryError>(Event { index, term, what: content })
+        Ok::<_, HistoryError>(Event { index, term, payload: content })
     });
     events.collect()
 }

@@ -67,7 +67,7 @@ pub struct Leader {
     leader_inbox: LeaderInbox,
     connection: LeaderConnection,
     clock: LedgerTime,
-    waiting: watch::Receiver<Vec<(ledger::model::PoolId, Vec<u64>)>>,
+    queue_depths: watch::Receiver<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
 }
 
@@ -142,7 +142,7 @@ impl Leader {
         let finder = group.clone();
         let find = Arc::new(move |node| finder.member_address(node));
         let connection =
-            LeaderConnection::start(group.jobs(), group.dial().clone(), find, group.leadership(), on_reply.clone());
+            LeaderConnection::start(group.jobs(), group.dialer().clone(), find, group.leadership(), on_reply.clone());
         let rounds = LeaderLoop {
             leadership: group.leadership(),
             routes: leader_inbox.routes.clone(),
@@ -151,16 +151,16 @@ impl Leader {
             clock: clock.clone(),
             messages,
             on_reply,
-            depths,
+            queue_depths: depths,
             inversion_us_max: inversion_us_max.clone(),
-            owners_due: BootTime(0),
-            stepping_aside: None,
+            owner_check_due: BootTime(0),
+            leadership_transfer: None,
             term: None,
             pipeline: Pipeline::default(),
         };
-        group.attach(leader_inbox.clone());
+        group.attach_leader_inbox(leader_inbox.clone());
         group.jobs().critical("leader-rounds", rounds.run());
-        Self { group, leader_inbox, connection, clock, waiting, inversion_us_max }
+        Self { group, leader_inbox, connection, clock, queue_depths: waiting, inversion_us_max }
     }
 
     /// Sends a contact to the leader. Only a reply, if there is one, confirms that the contact arrived.
@@ -182,7 +182,7 @@ impl Leader {
     pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, ProposeError>> {
         Box::pin(async move {
             // A node that has left the cluster no longer learns about leader changes.
-            if let Some(reason) = self.group.fatal().borrow().clone() {
+            if let Some(reason) = self.group.watch_fatal_error().borrow().clone() {
                 return Err(ProposeError::Stopped(reason));
             }
             let leadership = *self.leader_inbox.leadership.borrow();
@@ -195,7 +195,7 @@ impl Leader {
             let mut outcomes = Vec::with_capacity(ops.len());
             let mut last = 0;
             for part in entry_split::split(ops, entry_split::OPS_BYTES_MAX) {
-                let done = propose(self.group.dial(), leader, &address, part.ops).await;
+                let done = propose(self.group.dialer(), leader, &address, part.ops).await;
                 // If an earlier part was committed, the error must not claim that nothing was applied.
                 let done = done.map_err(|error| if last > 0 { ProposeError::Indeterminate } else { error });
                 let (index, more) = done?;
@@ -234,7 +234,7 @@ impl Leader {
     /// Returns the number of queued requests in the cluster, by pool and effective priority. The list is empty unless
     /// this node is the leader.
     pub fn queue_depths(&self) -> Vec<(ledger::model::PoolId, Vec<u64>)> {
-        self.waiting.borrow().clone()
+        self.queue_depths.borrow().clone()
     }
 
     /// Returns the longest priority inversion while this node was the leader. See [`Policy::inversion_us_max`].
@@ -257,12 +257,12 @@ struct LeaderLoop {
     clock: LedgerTime,
     messages: mpsc::UnboundedReceiver<Message>,
     on_reply: Arc<OnReply>,
-    depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
+    queue_depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
     /// The time of the next check of which nodes own pool shares.
-    owners_due: BootTime,
+    owner_check_due: BootTime,
     /// The most recent attempt to transfer leadership to another node.
-    stepping_aside: Option<JoinHandle<()>>,
+    leadership_transfer: Option<JoinHandle<()>>,
     /// The term in which this node is the leader. It is set once the node has started leading in that term.
     term: Option<u64>,
     pipeline: Pipeline,
@@ -272,7 +272,7 @@ struct LeaderLoop {
 struct PendingOps {
     first: usize,
     count: usize,
-    answer: OutcomeSender,
+    outcome_sender: OutcomeSender,
 }
 
 impl LeaderLoop {
@@ -318,7 +318,7 @@ impl LeaderLoop {
     /// Completes entries in flight until the pipeline can take another one. Messages gather in the meantime.
     async fn wait_for_pipeline(&mut self) {
         loop {
-            let completed = match self.pipeline.opens_at() {
+            let completed = match self.pipeline.next_proposal_time() {
                 Some(at) if at <= tokio::time::Instant::now() => return,
                 Some(at) => tokio::time::timeout_at(at, self.pipeline.next()).await.ok().flatten(),
                 None => self.pipeline.next().await,
@@ -400,17 +400,17 @@ impl LeaderLoop {
 
     /// Reassigns pool shares to the current voters, and starts a leadership transfer if this node is leaving.
     fn reassign_shares(&mut self, now: BootTime, plan: &mut Plan) {
-        if now < self.owners_due {
+        if now < self.owner_check_due {
             return;
         }
-        self.owners_due = BootTime(now.0 + OWNER_CHECK_INTERVAL_US);
+        self.owner_check_due = BootTime(now.0 + OWNER_CHECK_INTERVAL_US);
         let own_id = self.group.identity().node_id;
         // Run one transfer at a time. Otherwise, two successors would take leadership from each other and from the
         // current leader.
-        let is_under_way = self.stepping_aside.as_ref().is_some_and(|attempt| !attempt.is_finished());
+        let is_under_way = self.leadership_transfer.as_ref().is_some_and(|attempt| !attempt.is_finished());
         if !is_under_way && self.group.with_machine(|replica| replica.is_leaving(own_id)) {
             let group = self.group.clone();
-            self.stepping_aside = Some(tokio::spawn(async move { group.step_down().await }));
+            self.leadership_transfer = Some(tokio::spawn(async move { group.step_down().await }));
         }
         let voters = self.group.members().into_iter().filter(|member| member.role == Role::Voter);
         let owners: Vec<NodeId> = voters.map(|member| NodeId(member.id)).collect();
@@ -443,14 +443,14 @@ impl LeaderLoop {
                 // If an earlier part was committed, the error must not claim that nothing was applied.
                 done => done.map_err(|error| if last > 0 { ConsensusError::Indeterminate } else { error })?,
             };
-            if applied.void {
+            if applied.is_void {
                 return Ok(applied);
             }
             gathered.record(&part, &original_indexes, applied);
             last = index;
         }
         let at = LogPos { term: entry.proposer_term, index: last };
-        Ok(ApplyResult { at, outcomes: gathered.outcomes(), ..ApplyResult::default() })
+        Ok(ApplyResult { position: at, outcomes: gathered.outcomes(), ..ApplyResult::default() })
     }
 
     /// Proposes one entry and waits for its commit.
@@ -467,14 +467,14 @@ impl LeaderLoop {
     }
 
     fn complete(&self, completed: CompletedEntry) {
-        self.respond(completed.result, completed.replies, completed.asked);
+        self.respond(completed.result, completed.replies, completed.pending_ops);
     }
 
     /// Sends the replies of a round, and the outcomes of the operations that were proposed with it.
     fn respond(&self, result: Result<ApplyResult, ConsensusError>, replies: Vec<Reply>, pending_ops: Vec<PendingOps>) {
         let own = self.group.identity().node_id;
         // Remote replies go first, so that they travel while this node handles its own.
-        let (own, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|reply| reply.who.node.0 == own);
+        let (own, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|reply| reply.lease_id.node.0 == own);
         others.iter().for_each(|reply| self.routes.send(reply));
         own.into_iter().for_each(|reply| (self.on_reply)(reply));
         let result = result.map_err(|error| {
@@ -486,10 +486,10 @@ impl LeaderLoop {
                 ConsensusError::TooLarge { .. } => ProposeError::Stopped(error.to_string()),
             }
         });
-        for PendingOps { first, count, answer } in pending_ops {
+        for PendingOps { first, count, outcome_sender: answer } in pending_ops {
             let outcomes = result.as_ref().map_err(Clone::clone).and_then(|applied| {
                 let outcomes = applied.outcomes.get(first..first + count).ok_or(ProposeError::Indeterminate)?;
-                Ok((applied.at.index, outcomes.to_vec()))
+                Ok((applied.position.index, outcomes.to_vec()))
             });
             let _ = answer.send(outcomes);
         }
@@ -498,7 +498,7 @@ impl LeaderLoop {
     fn publish_queues(&self) {
         self.inversion_us_max.store(self.policy.inversion_us_max(), Ordering::Relaxed);
         let depths: Vec<_> = self.policy.queue_depths().collect();
-        self.depths.send_if_modified(|old| {
+        self.queue_depths.send_if_modified(|old| {
             let changed = *old != depths;
             *old = depths;
             changed
@@ -518,7 +518,7 @@ fn append(plan: &mut Plan, messages: Vec<Message>) -> Vec<PendingOps> {
     let mut pending_ops = Vec::new();
     for message in messages {
         let Message::Ops(ops, outcome_sender) = message else { continue };
-        pending_ops.push(PendingOps { first: plan.ops.len(), count: ops.len(), answer: outcome_sender });
+        pending_ops.push(PendingOps { first: plan.ops.len(), count: ops.len(), outcome_sender });
         plan.ops.extend(ops);
     }
     pending_ops

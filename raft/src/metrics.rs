@@ -141,7 +141,7 @@ impl Collector for MemberGauges {
         self.snapshot.set(index(now.snapshot));
         for expiry in self.group.certificates() {
             let file = expiry.key.trim_start_matches("peer.");
-            self.certificates.with_label_values(&[file]).set(i64::try_from(expiry.ends).unwrap_or(i64::MAX));
+            self.certificates.with_label_values(&[file]).set(i64::try_from(expiry.expires_at).unwrap_or(i64::MAX));
         }
         // Drop the series of nodes that are no longer members.
         self.clocks.reset();

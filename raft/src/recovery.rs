@@ -160,13 +160,13 @@ impl Dir {
 }
 
 fn corruption_error(path: &Path, error: &io::Error) -> StartError {
-    StartError::Damaged { path: path.to_owned(), reason: error.to_string() }
+    StartError::Corrupt { path: path.to_owned(), reason: error.to_string() }
 }
 
 /// Reads the node's identity from a data directory.
 fn read_identity(data_dir: &Path) -> Result<Identity, StartError> {
     let path = data_dir.join(identity::FILE);
-    let known = Identity::read(&path).map_err(|reason| StartError::Damaged { path: path.clone(), reason })?;
+    let known = Identity::read(&path).map_err(|reason| StartError::Corrupt { path: path.clone(), reason })?;
     known.ok_or(StartError::NoData { path: data_dir.to_owned() })
 }
 
@@ -221,7 +221,7 @@ async fn recover_dir(dir: &Dir, location: &NodeLocation, identity: &Identity) ->
     let (applier, last) = dir.replay().map_err(|error| corruption_error(&location.data_dir, &error))?;
     let last = last.ok_or_else(|| StartError::NoData { path: location.data_dir.clone() })?;
     let (body, digest) = applier.with_machine(|machine| (machine.snapshot(), machine.digest().1));
-    let before = Some((identity.cluster_id, ReplacementStatus::Now));
+    let before = Some((identity.cluster_id, ReplacementStatus::Confirmed));
     let cluster_id = dir.create_cluster(location, last, identity.store_uuid, &body, before).await?;
     Ok(NewCluster { cluster_id, node: location.node, last: (last.leader_id.term, last.index), digest })
 }
@@ -259,7 +259,7 @@ pub fn restore<'a>(
             dir.store.save_uuid(uuid).await.map_err(at)?;
             // The next term must be higher than the term of the last entry.
             dir.store.save_vote(&Vote::new(last.leader_id.term, location.node)).await.map_err(at)?;
-            let before = (!keeps_old_cluster).then_some((backup.cluster_id, ReplacementStatus::IfSilent));
+            let before = (!keeps_old_cluster).then_some((backup.cluster_id, ReplacementStatus::IfUnresponsive));
             dir.create_cluster(location, last, uuid, &backup.snapshot.snapshot, before).await
         };
         let created = created.await;

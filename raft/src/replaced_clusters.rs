@@ -19,10 +19,10 @@ const FILE: &str = "replaced";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplacementStatus {
     /// An operator declared the cluster replaced by running a recovery on the disk of one of its nodes.
-    Now,
+    Confirmed,
     /// The cluster was restored from a backup, which might be a drill. The old cluster counts as replaced only if it is
     /// unresponsive.
-    IfSilent,
+    IfUnresponsive,
 }
 
 /// The replaced clusters, keyed by cluster ID. Clones share the map.
@@ -44,7 +44,7 @@ impl ReplacedClusters {
     pub(crate) fn parse(text: &str) -> Self {
         let clusters = text.split([',', '\n']).filter_map(|line| {
             let (id, status) = line.trim().split_once(' ')?;
-            let status = if status == "now" { ReplacementStatus::Now } else { ReplacementStatus::IfSilent };
+            let status = if status == "now" { ReplacementStatus::Confirmed } else { ReplacementStatus::IfUnresponsive };
             Some((hex::decode(id).ok()?.try_into().ok()?, status))
         });
         Self(Arc::new(Mutex::new(clusters.collect())))
@@ -52,7 +52,7 @@ impl ReplacedClusters {
 
     /// Formats all clusters as a single comma-separated line.
     pub(crate) fn text(&self) -> String {
-        let word = |status| if status == ReplacementStatus::Now { "now" } else { "silent" };
+        let word = |status| if status == ReplacementStatus::Confirmed { "now" } else { "silent" };
         let lines = self.all().into_iter().map(|(id, status)| format!("{} {}", hex::encode(id), word(status)));
         lines.collect::<Vec<_>>().join(",")
     }
@@ -85,9 +85,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let replaced = ReplacedClusters::read(dir.path()).unwrap();
         assert!(replaced.all().is_empty());
-        replaced.add(dir.path(), &[([1; 16], ReplacementStatus::Now)]).unwrap();
-        replaced.add(dir.path(), &[([2; 16], ReplacementStatus::IfSilent)]).unwrap();
-        let expected = [([1; 16], ReplacementStatus::Now), ([2; 16], ReplacementStatus::IfSilent)];
+        replaced.add(dir.path(), &[([1; 16], ReplacementStatus::Confirmed)]).unwrap();
+        replaced.add(dir.path(), &[([2; 16], ReplacementStatus::IfUnresponsive)]).unwrap();
+        let expected = [([1; 16], ReplacementStatus::Confirmed), ([2; 16], ReplacementStatus::IfUnresponsive)];
         assert_eq!(replaced.all(), expected);
         assert_eq!(ReplacedClusters::read(dir.path()).unwrap().all(), expected);
         assert_eq!(ReplacedClusters::parse(&replaced.text()).all(), expected);

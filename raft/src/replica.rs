@@ -30,9 +30,9 @@ pub struct Replica {
     /// The highest feature level that this build supports.
     level: u32,
     /// The version of the ledger's circuit breakers, which is checked for every upstream request.
-    circuits: Arc<AtomicU64>,
+    circuits_version: Arc<AtomicU64>,
     /// Recent digests, with their log indexes. Every node uses the same indexes.
-    marks: VecDeque<(u64, u128)>,
+    recent_digests: VecDeque<(u64, u128)>,
 }
 
 /// Change counters for the parts of the ledger that few entries modify.
@@ -69,8 +69,8 @@ impl Replica {
             changes: watch::Sender::default(),
             effects: broadcast::Sender::new(EFFECTS_MAX),
             level: ledger::LEVEL,
-            circuits: Arc::default(),
-            marks: VecDeque::new(),
+            circuits_version: Arc::default(),
+            recent_digests: VecDeque::new(),
         }
     }
 
@@ -130,7 +130,7 @@ impl Replica {
 
     /// Returns the shared version counter of the ledger's circuit breakers, as applied on this node.
     pub fn circuits_version(&self) -> Arc<AtomicU64> {
-        self.circuits.clone()
+        self.circuits_version.clone()
     }
 
     /// Records the digest at the first entry of each block of `DIGEST_INTERVAL` indexes, regardless of where this node
@@ -140,14 +140,14 @@ impl Replica {
         if index / DIGEST_INTERVAL == before / DIGEST_INTERVAL {
             return;
         }
-        self.marks.push_back((index, self.state.cache_digest().0));
-        if self.marks.len() > DIGESTS_MAX {
-            self.marks.pop_front();
+        self.recent_digests.push_back((index, self.state.cache_digest().0));
+        if self.recent_digests.len() > DIGESTS_MAX {
+            self.recent_digests.pop_front();
         }
     }
 
     fn publish(&self) {
-        self.circuits.store(self.state.circuits_version(), Ordering::Release);
+        self.circuits_version.store(self.state.circuits_version(), Ordering::Release);
         let now = Versions {
             revoked: self.state.revoked_version(),
             limits: self.state.limits_version(),
@@ -209,7 +209,7 @@ impl Machine for Replica {
     }
 
     fn recent_digests(&self) -> Vec<(u64, u128)> {
-        self.marks.iter().copied().collect()
+        self.recent_digests.iter().copied().collect()
     }
 
     fn digest_format(&self) -> u32 {
@@ -252,7 +252,7 @@ impl Machine for Replica {
         #[cfg(feature = "sabotage")]
         let state = state.with_rules(crate::rules());
         self.state = state;
-        self.marks.clear();
+        self.recent_digests.clear();
         self.check_feature_level()?;
         let term = self.state.last_applied().term;
         let stamp = self.state.stamp();

@@ -48,11 +48,11 @@ struct Inner {
     db: sled::Db,
     dir: PathBuf,
     flusher: Flusher,
-    mark: Arc<AckMark>,
+    ack_mark: Arc<AckMark>,
     fault: Fault,
     /// The first index that has not been purged. Entries below it might still await deletion, and must be hidden from
     /// readers.
-    first: AtomicU64,
+    first_index: AtomicU64,
 }
 
 /// A weak handle to a store, used to detect when the last user has dropped the store.
@@ -93,13 +93,13 @@ impl Store {
         let io = |source| OpenError::Io { path: dir.to_owned(), source };
         let mark = Arc::new(AckMark::open(dir, read_progress(&db).map_err(io)?).map_err(io)?);
         if let Some(missing) = mark.describe_missing() {
-            return Err(OpenError::Damaged {
+            return Err(OpenError::Corrupt {
                 path: dir.to_owned(),
                 reason: format!("the Raft log is truncated: {missing}"),
             });
         }
         let flusher = Flusher::spawn((db.clone(), file, mark.clone()), fault.clone(), stats, dir).map_err(io)?;
-        let inner = Inner { db, dir: dir.to_owned(), flusher, mark, fault, first: first.into() };
+        let inner = Inner { db, dir: dir.to_owned(), flusher, ack_mark: mark, fault, first_index: first.into() };
         let store = Self { inner: Arc::new(inner) };
         if first > 0 {
             // A crash might have occurred after the purge watermark was saved but before all entries were deleted.
@@ -144,7 +144,7 @@ impl Store {
     /// Saves a vote, and returns once it is durable.
     pub(crate) async fn save_vote(&self, vote: &Vote) -> io::Result<()> {
         self.put(record::VOTE, &record::encode_vote(vote))?;
-        self.inner.mark.record_progress(Progress { term: vote.leader_id.term, ..Progress::default() });
+        self.inner.ack_mark.record_progress(Progress { term: vote.leader_id.term, ..Progress::default() });
         self.wait_synced().await
     }
 
@@ -153,7 +153,7 @@ impl Store {
     pub(crate) fn entries(&self, range: Range<u64>, budget_bytes: usize) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         let mut bytes = 0;
-        let start = range.start.max(self.inner.first.load(Ordering::Acquire));
+        let start = range.start.max(self.inner.first_index.load(Ordering::Acquire));
         if start >= range.end {
             return Ok(entries);
         }
@@ -196,7 +196,7 @@ impl Store {
             records.into_iter().for_each(|(key, value)| batch.insert(&key, value));
             self.apply(batch)?;
         }
-        self.inner.mark.record_progress(log);
+        self.inner.ack_mark.record_progress(log);
         self.inner.flusher.sync(done);
         Ok(())
     }
@@ -208,11 +208,11 @@ impl Store {
         for key in self.inner.db.range(self.keys_from(end)).keys() {
             batch.remove(key.map_err(|error| self.fatal_error("truncating the log", error))?);
         }
-        jobs::blocking::in_place(|| self.inner.mark.lower(end))
+        jobs::blocking::in_place(|| self.inner.ack_mark.lower(end))
             .map_err(|error| self.fatal_error("truncating the log", error))?;
         self.apply(batch)?;
         self.wait_synced().await?;
-        self.inner.mark.finish_lowering();
+        self.inner.ack_mark.finish_lowering();
         Ok(())
     }
 
@@ -220,9 +220,9 @@ impl Store {
     /// disk in the background.
     pub(crate) async fn purge(&self, upto: &LogId) -> io::Result<()> {
         self.put(record::PURGED, &record::encode_purged(upto))?;
-        self.inner.mark.record_progress(Progress { entries: upto.index + 1, ..Progress::default() });
+        self.inner.ack_mark.record_progress(Progress { entries: upto.index + 1, ..Progress::default() });
         self.wait_synced().await?;
-        self.inner.first.fetch_max(upto.index + 1, Ordering::AcqRel);
+        self.inner.first_index.fetch_max(upto.index + 1, Ordering::AcqRel);
         self.inner.flusher.purge(upto.index + 1);
         Ok(())
     }
@@ -260,7 +260,7 @@ impl Store {
 
     /// Returns the key range of all unpurged entries from `index` onward.
     fn keys_from(&self, index: u64) -> RangeInclusive<[u8; 9]> {
-        let first = self.inner.first.load(Ordering::Acquire);
+        let first = self.inner.first_index.load(Ordering::Acquire);
         record::entry_key(index.max(first))..=record::entry_key(u64::MAX)
     }
 

@@ -36,8 +36,8 @@ impl Machine for Tape {
             _ => self.entries.push((index, payload.to_vec())),
         }
         Ok(ApplyResult {
-            at: LogPos { term, index },
-            void: payload == b"void",
+            position: LogPos { term, index },
+            is_void: payload == b"void",
             outcomes: Vec::new(),
             effects: Vec::new(),
         })

@@ -16,13 +16,13 @@ use crate::leader::{Leader, ProposeError};
 pub enum FinalizeError {
     /// A member did not respond, so its feature level is unknown.
     #[error("Node {0} is not responding. Start or remove it before you finalize the upgrade.")]
-    Silent(u64),
+    Unresponsive(u64),
     /// All members support the cluster's current level, but at least one member supports no higher level.
     #[error(
         "There is nothing to finalize. The cluster is already at feature level {level}, the highest level that node \
          {node} supports."
     )]
-    Nothing {
+    NoHigherLevel {
         /// The cluster's current feature level.
         level: u32,
         /// A member that supports no higher level.
@@ -30,7 +30,7 @@ pub enum FinalizeError {
     },
     /// The change was not committed, or its outcome is unknown.
     #[error(transparent)]
-    Unproposed(ProposeError),
+    ProposalFailed(ProposeError),
 }
 
 impl Leader {
@@ -42,15 +42,15 @@ impl Leader {
         Box::pin(async move {
             let mut lowest: Option<(u32, u64)> = None;
             for (member, status) in self.group().survey().await {
-                let level = status.ok_or(FinalizeError::Silent(member.id))?.level;
+                let level = status.ok_or(FinalizeError::Unresponsive(member.id))?.level;
                 lowest = Some(lowest.map_or((level, member.id), |lowest| lowest.min((level, member.id))));
             }
             let now = self.with_state(State::level);
             let (level, node) = lowest.unwrap_or((now, 0));
             if level <= now {
-                return Err(FinalizeError::Nothing { level: now, node });
+                return Err(FinalizeError::NoHigherLevel { level: now, node });
             }
-            self.propose(vec![Op::Finalize { level }]).await.map_err(FinalizeError::Unproposed)?;
+            self.propose(vec![Op::Finalize { level }]).await.map_err(FinalizeError::ProposalFailed)?;
             Ok(level)
         })
     }

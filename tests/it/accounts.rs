@@ -13,7 +13,7 @@ fn target(name: &str, account: &str, upstream: &Upstream) -> Value {
     Value::Table(fields.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect::<Table>())
 }
 
-async fn say(app: &TestApp, messages: &Json) -> (u16, String) {
+async fn send_messages(app: &TestApp, messages: &Json) -> (u16, String) {
     let body = json!({ "model": "m", "max_tokens": 20, "messages": messages });
     let reply = app.client.send(app.client.request(Method::POST, "/v1/messages").json(&body)).await.unwrap();
     (reply.status, reply.header("x-tokligence-provider").to_owned())
@@ -34,15 +34,15 @@ async fn a_conversation_stays_on_its_account_or_moves_without_signed_reasoning()
 
     // Find a conversation that is routed to the first target.
     let mut number = 0;
-    while say(&app, &json!([user(&format!("hello {number}"))])).await != (200, "a".to_owned()) {
+    while send_messages(&app, &json!([user(&format!("hello {number}"))])).await != (200, "a".to_owned()) {
         number += 1;
         assert!(number < 100);
     }
     let later = json!([user(&format!("hello {number}")), assistant_turn, user("go on")]);
     a.set(Reply::status(500));
-    assert_eq!(say(&app, &later).await, (200, "c".to_owned()));
+    assert_eq!(send_messages(&app, &later).await, (200, "c".to_owned()));
     assert_eq!((heard(&a), heard(&c)), (json!("thinking"), json!("thinking")));
     c.set(Reply::status(500));
-    assert_eq!(say(&app, &later).await, (200, "b".to_owned()));
+    assert_eq!(send_messages(&app, &later).await, (200, "b".to_owned()));
     assert_eq!(heard(&b), json!("text"), "{}", b.calls().last().unwrap().json());
 }

@@ -2,7 +2,7 @@
 //! heartbeat every minute while the cluster is working.
 
 use crate::circuits::gateway;
-use crate::rig::{PATIENCE, app};
+use crate::rig::{TEST_TIMEOUT, app};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::{Hook, Reply};
@@ -14,7 +14,7 @@ async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
     let heart = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default());
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.heartbeat_url", heart.url()).start().await.unwrap();
-    tokio::time::timeout(PATIENCE, heart.wait_calls(1)).await.expect("a heartbeat soon after the start");
+    tokio::time::timeout(TEST_TIMEOUT, heart.wait_calls(1)).await.expect("a heartbeat soon after the start");
     assert_eq!(gateway(&app.client, "circuit open m").await.0, 0);
     let nth_alert = |call: usize| {
         let hook = hook.clone();

@@ -1,8 +1,8 @@
 //! Tests that a backup contains everything needed to restore a cluster, and that a backup can be verified without
 //! touching a cluster.
 
-use crate::command::{GATEWAY, done, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
+use crate::command::{GATEWAY, cli_json, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -23,16 +23,16 @@ async fn restore(args: &[&str]) -> Output {
 }
 
 /// Starts a node with a key, a price and a guardrail rule, and backs the node up.
-async fn backed_up(dir: &Path) -> (TestApp, GatewayClient, String) {
+async fn start_and_back_up(dir: &Path) -> (TestApp, GatewayClient, String) {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let key = app.client.create_key(&json!({ "name": "app", "tokens_per_day": 1_000 })).await.unwrap();
-    done(&app.gateway, &["firewall", "set", "card", "enforce", "--unreadable", "pass"]).await;
-    done(&app.gateway, &["price", "set", "m", "--free"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "card", "enforce", "--unreadable", "pass"]).await;
+    cli_json(&app.gateway, &["price", "set", "m", "--free"]).await;
     let client = app.client.with_key(&key);
-    let first = client.chat(&sized("m", "x", 30)).await.unwrap();
+    let first = client.chat(&sized_body("m", "x", 30)).await.unwrap();
     assert_eq!(first.status, 200);
     let file = dir.join("whole.backup").to_str().unwrap().to_owned();
-    let taken = done(&app.gateway, &["cluster", "backup", &file]).await;
+    let taken = cli_json(&app.gateway, &["cluster", "backup", &file]).await;
     assert_eq!((&taken["holds"], &taken["lacks"]), (&json!(["firewall.json", "rows.jsonl"]), &json!([])));
     (app, client, file)
 }
@@ -40,8 +40,8 @@ async fn backed_up(dir: &Path) -> (TestApp, GatewayClient, String) {
 #[tokio::test]
 async fn a_cluster_is_restored_from_its_backup_alone_with_keys_prices_and_rules() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut app, client, file) = backed_up(dir.path()).await;
-    let last = client.chat(&sized("m", "x", 30)).await.unwrap();
+    let (mut app, client, file) = start_and_back_up(dir.path()).await;
+    let last = client.chat(&sized_body("m", "x", 30)).await.unwrap();
     let left = remaining(&last);
     let used = last.json()["usage"]["total_tokens"].as_i64().unwrap();
     app.gateway.kill9().await.unwrap();
@@ -53,38 +53,42 @@ async fn a_cluster_is_restored_from_its_backup_alone_with_keys_prices_and_rules(
     std::fs::write(&at, config.to_toml()).unwrap();
     let args = [file.as_str(), "--config", at.to_str().unwrap()];
     let output = restore(&args).await;
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&restored["database"]["rows"]["prices"], &restored["node_id"]), (&json!(1), &json!(1)));
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     let client = GatewayClient::new(&node.base_url(), client.key(), &node.admin_key().unwrap());
-    until(async || client.chat(&sized("m", "x", 30)).await.unwrap().status == 200).await;
+    wait_until(async || client.chat(&sized_body("m", "x", 30)).await.unwrap().status == 200).await;
     // Usage from before the backup is restored. The request made after the backup is not counted.
-    assert_eq!(remaining(&client.chat(&sized("m", "x", 30)).await.unwrap()), left - used);
+    assert_eq!(remaining(&client.chat(&sized_body("m", "x", 30)).await.unwrap()), left - used);
     let rejected = client.chat(&chat_body("m", CARD, 20)).await.unwrap();
     assert_eq!(rejected.error_code(), "firewall_blocked", "{}", rejected.json());
     let prices = client.admin(Method::GET, "/prices", None).await.unwrap().1;
     assert_eq!(prices["prices"][0]["model"], "m", "{prices}");
     // Restoring again into a database that already contains keys keeps those keys.
     let again = restore(&[&args[..], &["--only-database"]].concat()).await;
-    assert!(said(&again).contains("already contains api_keys. The existing data was kept"), "{}", said(&again));
+    assert!(
+        output_text(&again).contains("already contains api_keys. The existing data was kept"),
+        "{}",
+        output_text(&again)
+    );
 }
 
 #[tokio::test]
 async fn one_command_verifies_a_backup_without_side_effects() {
     let dir = tempfile::tempdir().unwrap();
-    let (app, client, file) = backed_up(dir.path()).await;
+    let (app, client, file) = start_and_back_up(dir.path()).await;
     let before = app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"].clone();
     let output = restore(&[&file, "--try"]).await;
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     let trial: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&trial["rows"]["api_keys"], &trial["firewall_rules"]), (&json!(2), &json!(1)), "{trial}");
     assert_eq!((&trial["firewall_in_force"], &trial["models"]), (&json!(true), &json!(1)), "{trial}");
     assert_eq!(app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"], before);
-    tokio::time::timeout(PATIENCE, client.chat(&sized("m", "x", 30))).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, client.chat(&sized_body("m", "x", 30))).await.unwrap().unwrap();
     // A truncated backup is rejected with an explanation.
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&file, &bytes[..bytes.len() - 9]).unwrap();
     let rejected = restore(&[&file, "--try"]).await;
-    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
+    assert_eq!(rejected.status.code(), Some(1), "{}", output_text(&rejected));
 }

@@ -7,7 +7,9 @@ mod policy;
 mod services;
 mod tables;
 
-use crate::rig::{PATIENCE, app, begin_at, client_with, served, sized, until, usage_rows};
+use crate::rig::{
+    TEST_TIMEOUT, app, client_with, sized_body, spawn_chat_at_priority, upstream_prompts, usage_rows, wait_until,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -19,7 +21,7 @@ const CHAT: &str = "/v1/chat/completions";
 
 /// Returns a batch input of `count` lines, each of which reserves 100 tokens.
 pub(crate) fn lines(count: usize) -> String {
-    let line = |at| json!({ "custom_id": format!("l{at}"), "method": "POST", "url": CHAT, "body": sized("m", &format!("l{at}"), 100) });
+    let line = |at| json!({ "custom_id": format!("l{at}"), "method": "POST", "url": CHAT, "body": sized_body("m", &format!("l{at}"), 100) });
     (0..count).map(|at| format!("{}\n", line(at))).collect()
 }
 
@@ -58,19 +60,19 @@ async fn create_with(client: &GatewayClient, content: &str, window: &str, header
 
 /// Creates a batch and returns its URL path.
 pub(crate) async fn create(client: &GatewayClient, content: &str) -> String {
-    address(&create_with(client, content, "24h", &[]).await)
+    batch_path(&create_with(client, content, "24h", &[]).await)
 }
 
-fn address(created: &ChatReply) -> String {
+fn batch_path(created: &ChatReply) -> String {
     assert_eq!(created.status, 200, "{}", created.json());
     format!("/v1/batches/{}", created.json()["id"].as_str().unwrap())
 }
 
 /// Waits until the batch satisfies `condition`, and returns the batch.
-async fn when(client: &GatewayClient, batch: &str, condition: impl Fn(&Value) -> bool) -> Value {
+async fn wait_for_batch(client: &GatewayClient, batch: &str, condition: impl Fn(&Value) -> bool) -> Value {
     let started = tokio::time::Instant::now();
     let mut shown = Value::Null;
-    while started.elapsed() < 2 * PATIENCE {
+    while started.elapsed() < 2 * TEST_TIMEOUT {
         shown = call(client, Method::GET, batch).await.json();
         if condition(&shown) {
             return shown;
@@ -85,7 +87,7 @@ async fn wait_for_lines(app: &TestApp, condition: &str, count: usize) {
     let url = format!("sqlite:{}", app.gateway.data_dir().join("identity.db").display());
     let database = Database::open(&url).await.unwrap();
     let query = format!("SELECT line FROM batch_lines WHERE {condition}");
-    until(async || database.fetch_all(dynamic_sql(query.clone())).await.unwrap().len() == count).await;
+    wait_until(async || database.fetch_all(dynamic_sql(query.clone())).await.unwrap().len() == count).await;
     database.close().await;
 }
 
@@ -100,8 +102,8 @@ fn has_ended(batch: &Value) -> bool {
         || batch["processing_status"] == "ended"
 }
 
-pub(crate) async fn ended(client: &GatewayClient, batch: &str) -> Value {
-    when(client, batch, has_ended).await
+pub(crate) async fn wait_for_end(client: &GatewayClient, batch: &str) -> Value {
+    wait_for_batch(client, batch, has_ended).await
 }
 
 async fn json_lines(client: &GatewayClient, path: &str) -> Vec<Value> {
@@ -139,7 +141,7 @@ async fn each_line_gets_a_response_or_error_and_is_charged_to_its_batchs_session
     };
     let app = app().pool("m", |pool| pool.concurrent(4)).script(script.rule(once)).start().await.unwrap();
     let created = create_with(&app.client, &lines(40), "24h", &[("x-tokligence-tag", "evals")]).await;
-    let batch = ended(&app.client, &address(&created)).await;
+    let batch = wait_for_end(&app.client, &batch_path(&created)).await;
     assert_eq!((&batch["status"], &batch["usage"]["output_tokens"]), (&json!("completed"), &json!(39 * 5)), "{batch}");
     let [responses, errors] = results(&app.client, &batch).await;
     assert_eq!(
@@ -170,7 +172,7 @@ async fn lines_can_use_embeddings_and_other_endpoints_that_their_key_allows() {
             client.send(client.request(Method::POST, "/v1/batches").json(&wanted)).await.unwrap()
         };
         let [responses, errors] =
-            results(&app.client, &ended(&app.client, &address(&make(&app.client).await)).await).await;
+            results(&app.client, &wait_for_end(&app.client, &batch_path(&make(&app.client).await)).await).await;
         assert!(errors.is_empty() && responses[0]["response"]["body"]["data"].is_array(), "{errors:?}");
         assert_eq!(make(&of_chats).await.status, 403);
     }
@@ -181,7 +183,7 @@ async fn files_and_batches_are_private_and_a_deleted_file_is_removed_from_disk()
     let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
     // The file spans more than one chunk, and a line crosses the chunk boundary.
     let content = format!("{}{}", " \n".repeat((1 << 19) - 20), lines(2));
-    let batch = ended(&app.client, &create(&app.client, &content).await).await;
+    let batch = wait_for_end(&app.client, &create(&app.client, &content).await).await;
     assert_eq!(batch["request_counts"]["completed"], 2);
     let [input, output] =
         ["input_file_id", "output_file_id"].map(|file| format!("/v1/files/{}", batch[file].as_str().unwrap()));
@@ -211,14 +213,14 @@ async fn files_and_batches_are_private_and_a_deleted_file_is_removed_from_disk()
     );
     assert_eq!(call(&app.client, Method::DELETE, &input).await.json()["deleted"], true);
     assert_eq!(call(&app.client, Method::GET, &input).await.status, 404);
-    until(async || !folder.exists()).await;
+    wait_until(async || !folder.exists()).await;
 }
 
 #[tokio::test]
 async fn end_users_of_one_key_see_and_pay_for_only_their_own_batches() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "chat", "people_by": "x-person" })).await;
-    let wanted = json!({ "requests": [{ "custom_id": "a", "params": sized("m", "x", 50) }] });
+    let wanted = json!({ "requests": [{ "custom_id": "a", "params": sized_body("m", "x", 50) }] });
     let request = |method, path: &str, end_user| client.request(method, path).header("x-person", end_user);
     let created = client.send(request(Method::POST, "/v1/messages/batches", "ann").json(&wanted)).await.unwrap().json();
     let path = format!("/v1/messages/batches/{}", created["id"].as_str().unwrap());
@@ -266,18 +268,19 @@ async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     app.upstream.wait_in_flight(2).await;
     // By the time a forecast exists, the lines have waited many times the aging interval that raises the priority of
     // other requests.
-    let forecast = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    let forecast = wait_for_batch(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
     assert_eq!(forecast["tokligence"]["forecast"]["past_weeks"], 0);
-    let interactive: Vec<_> = (0..5).map(|_| begin_at(&app.client, 9, sized("m", "person", 50))).collect();
-    crate::rig::waiting(&app.client, 5).await;
+    let interactive: Vec<_> =
+        (0..5).map(|_| spawn_chat_at_priority(&app.client, 9, sized_body("m", "person", 50))).collect();
+    crate::rig::wait_for_queued(&app.client, 5).await;
     for arrived in 3..=8 {
         app.upstream.release(1);
         app.upstream.wait_arrived(arrived).await;
     }
-    assert_eq!(served(&app.upstream)[2..7], ["person"; 5]);
+    assert_eq!(upstream_prompts(&app.upstream)[2..7], ["person"; 5]);
     app.upstream.open();
-    assert!(crate::rig::replies(interactive).await.iter().all(|reply| reply.status == 200));
-    assert_eq!(ended(&app.client, &batch).await["request_counts"]["completed"], 30);
+    assert!(crate::rig::join_replies(interactive).await.iter().all(|reply| reply.status == 200));
+    assert_eq!(wait_for_end(&app.client, &batch).await["request_counts"]["completed"], 30);
 }
 
 #[tokio::test]
@@ -288,21 +291,21 @@ async fn lines_leave_headroom_in_their_callers_limits() {
     let client = client_with(&app, json!({ "name": "both", "concurrency": 4, "rps": 20 })).await;
     let batch = create(&client, &lines(60)).await;
     app.upstream.wait_in_flight(3).await;
-    when(&client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
-    assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    wait_for_batch(&client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    assert_eq!(client.chat(&sized_body("m", "person", 50)).await.unwrap().status, 200);
     app.upstream.open();
     app.upstream.wait_arrived(40).await;
     for _ in 0..5 {
-        assert_eq!(client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "person", 50)).await.unwrap().status, 200);
     }
-    assert_eq!(ended(&client, &batch).await["request_counts"]["completed"], 60);
+    assert_eq!(wait_for_end(&client, &batch).await["request_counts"]["completed"], 60);
 }
 
 #[tokio::test]
 async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran() {
     for (window, status, code) in [("24h", "cancelled", "batch_cancelled"), ("3s", "expired", "batch_expired")] {
         let app = app().pool("m", |pool| pool.concurrent(2)).script(Reply::tokens(1).held()).start().await.unwrap();
-        let batch = address(&create_with(&app.client, &lines(50), window, &[]).await);
+        let batch = batch_path(&create_with(&app.client, &lines(50), window, &[]).await);
         app.upstream.wait_in_flight(2).await;
         if status == "cancelled" {
             assert_eq!(
@@ -310,10 +313,10 @@ async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran
                 "cancelling"
             );
         }
-        when(&app.client, &batch, |batch| batch["status"] != "in_progress").await;
+        wait_for_batch(&app.client, &batch, |batch| batch["status"] != "in_progress").await;
         wait_for_release(&app, 2).await;
         app.upstream.open();
-        let batch = ended(&app.client, &batch).await;
+        let batch = wait_for_end(&app.client, &batch).await;
         let [responses, errors] = results(&app.client, &batch).await;
         assert_eq!((&batch["status"], responses.len(), app.upstream.stats().requests), (&json!(status), 2, 2));
         assert!(errors.iter().all(|error| error["error"]["code"] == code && error["response"].is_null()));
@@ -329,29 +332,29 @@ async fn message_batches_run_on_any_model_and_admins_see_and_cancel_them() {
     let app = app.start().await.unwrap();
     let make = async |texts: &[&str]| {
         let requests: Vec<_> =
-            texts.iter().map(|text| json!({ "custom_id": text, "params": sized("m", text, 50) })).collect();
+            texts.iter().map(|text| json!({ "custom_id": text, "params": sized_body("m", text, 50) })).collect();
         let body = serde_json::to_string_pretty(&json!({ "requests": requests })).unwrap();
         app.client.send(app.client.request(Method::POST, "/v1/messages/batches").body(body)).await.unwrap()
     };
     let twice = make(&["a", "a"]).await;
     assert_eq!((twice.status, &twice.json()["error"]["type"]), (400, &json!("invalid_request_error")));
     let path = format!("/v1/messages/batches/{}", make(&["a", "b"]).await.json()["id"].as_str().unwrap());
-    let batch = ended(&app.client, &path).await;
+    let batch = wait_for_end(&app.client, &path).await;
     let found = json_lines(&app.client, batch["results_url"].as_str().unwrap()).await;
     assert_eq!((&found[1]["custom_id"], &found[1]["result"]["message"]["type"]), (&json!("b"), &json!("message")));
     assert_eq!(call(&app.client, Method::GET, "/v1/files").await.json()["data"], json!([]));
     assert_eq!(call(&app.client, Method::DELETE, &path).await.json()["type"], "message_batch_deleted");
     assert_eq!(call(&app.client, Method::GET, &path).await.status, 404);
 
-    let person = begin_at(&app.client, 5, sized("m", "stuck", 50));
+    let person = spawn_chat_at_priority(&app.client, 5, sized_body("m", "stuck", 50));
     app.upstream.wait_in_flight(1).await;
     let id = make(&["c"]).await.json()["id"].as_str().unwrap().to_owned();
-    let listed = crate::command::done(&app.gateway, &["batch", "list", "--all-keys"]).await;
+    let listed = crate::command::cli_json(&app.gateway, &["batch", "list", "--all-keys"]).await;
     assert_eq!((&listed[0]["id"], &listed[0]["status"]), (&json!(id), &json!("in_progress")));
     let page = crate::console::signed_in(&app).await.get("/console/requests/batches").await.1;
     assert!(page.contains(&format!("delete /batches/{id}")) && page.contains("0 of 1"), "{page}");
-    crate::command::done(&app.gateway, &["batch", "cancel", &id, "--all-keys"]).await;
-    let batch = ended(&app.client, &format!("/v1/messages/batches/{id}")).await;
+    crate::command::cli_json(&app.gateway, &["batch", "cancel", &id, "--all-keys"]).await;
+    let batch = wait_for_end(&app.client, &format!("/v1/messages/batches/{id}")).await;
     assert_eq!(batch["request_counts"]["canceled"], 1);
     let found = json_lines(&app.client, batch["results_url"].as_str().unwrap()).await;
     assert_eq!(found, [json!({ "custom_id": "c", "result": { "type": "canceled" } })]);

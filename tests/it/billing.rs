@@ -7,8 +7,8 @@ mod list_prices;
 mod overshoot;
 mod provider;
 
-use crate::rig::{app, client_with, row_of, usage_rows};
-use crate::user_management::done;
+use crate::rig::{app, client_with, usage_row_for, usage_rows};
+use crate::user_management::run_line_json;
 use provider::{CENT, PRICES, Provider, Script};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -25,10 +25,10 @@ async fn post(client: &GatewayClient, path: &str, body: &Value) -> ChatReply {
 }
 
 /// Sends a request that must succeed, and returns its cost in cents and its `incomplete` mark.
-async fn charged(client: &GatewayClient, path: &str, body: &Value) -> (f64, Value) {
+async fn post_and_get_cost(client: &GatewayClient, path: &str, body: &Value) -> (f64, Value) {
     let response = post(client, path, body).await;
     assert_eq!(response.status, 200, "{}", response.json());
-    cost_of(&row_of(client, response.header("x-request-id")).await)
+    cost_of(&usage_row_for(client, response.header("x-request-id")).await)
 }
 
 fn cost_of(row: &Value) -> (f64, Value) {
@@ -47,7 +47,7 @@ async fn tools_are_capped_to_what_a_budget_can_pay_and_charged_at_their_models_p
 
     // Without a budget there is no cap. The image model is known by its upstream name, and each image is 6,000 tokens at $40.
     let two = with_tools("responder", &Script { calls: 2, ..greedy }, &image_tool);
-    assert_eq!(charged(&app.client, "/v1/responses", &two).await, (48.0, Value::Null));
+    assert_eq!(post_and_get_cost(&app.client, "/v1/responses", &two).await, (48.0, Value::Null));
     assert_eq!(provider.last_request().get("max_tool_calls"), None);
 
     // A large budget adds the default cap and keeps the client's own.
@@ -56,14 +56,14 @@ async fn tools_are_capped_to_what_a_budget_can_pay_and_charged_at_their_models_p
     assert_eq!(post(&large, "/v1/responses", &search).await.header("x-tokligence-changed"), "max_tool_calls");
     assert_eq!(provider.last_request()["max_tool_calls"], 20);
     search["max_tool_calls"] = 40.into();
-    assert_eq!(charged(&large, "/v1/responses", &search).await, (40.0, Value::Null));
+    assert_eq!(post_and_get_cost(&large, "/v1/responses", &search).await, (40.0, Value::Null));
 
     // A small budget lowers the cap, also through an alias, and rejects once it cannot pay for one more image.
-    done(&app, &["alias", "set", "best", "responder"]).await;
+    run_line_json(&app, &["alias", "set", "best", "responder"]).await;
     let small = client_with(&app, json!({"name": "small", "budget_nano_usd": 100 * CENT})).await;
     let images = with_tools("best", &greedy, &image_tool);
     for _ in 0..2 {
-        assert_eq!(charged(&small, "/v1/responses", &images).await, (24.0, Value::Null));
+        assert_eq!(post_and_get_cost(&small, "/v1/responses", &images).await, (24.0, Value::Null));
     }
     assert_eq!(post(&small, "/v1/responses", &images).await.error_code(), "insufficient_quota");
     assert_eq!(post(&small, "/v1/responses", &with_tools("best", &greedy, &json!([]))).await.status, 200);
@@ -73,7 +73,7 @@ async fn tools_are_capped_to_what_a_budget_can_pay_and_charged_at_their_models_p
     assert_eq!(rows[0]["billing_details"], "sub_call=painter-v2,0,12000,480000000");
     let total = |rows: &[Value]| rows.iter().map(|row| cost_of(row).0).sum::<f64>();
     let doubled = ["--input-usd-per-million", "2", "--output-usd-per-million", "10", "--web-search-usd", "0.02"];
-    done(&app, &[&["price", "set", "responder", "--from", "2020-01-01"], &doubled[..]].concat()).await;
+    run_line_json(&app, &[&["price", "set", "responder", "--from", "2020-01-01"], &doubled[..]].concat()).await;
     assert_eq!((total(&rows), total(&usage_rows(&app.client, 6).await)), (156.0, 216.0));
 }
 
@@ -96,14 +96,15 @@ async fn items_without_a_price_cost_the_conservative_rates_under_a_budget() {
         // A chat model without any price stays at $0.
         ("/v1/responses", with_tools("unpriced", &once, &json!([{"type": "web_search"}])), 0.0, 0.0),
     ] {
-        let costs = [charged(&app.client, path, &body).await, charged(&budgeted, path, &body).await];
+        let costs =
+            [post_and_get_cost(&app.client, path, &body).await, post_and_get_cost(&budgeted, path, &body).await];
         assert_eq!(costs, [without_budget, with_budget].map(|cents| (cents, json!("unpriced"))), "{body}");
     }
-    assert_eq!(charged(&budgeted, "/v1/chat/completions", &speech("speaker")).await, (6.4, Value::Null));
+    assert_eq!(post_and_get_cost(&budgeted, "/v1/chat/completions", &speech("speaker")).await, (6.4, Value::Null));
 
     // The size and quality select an image's price. `auto` could be any, so it costs the highest.
     let prices = ["quality=hd,usd=0.08", "quality=hd,size=1792x1024,usd=0.12"].map(|price| ["--image-price", price]);
-    done(&app, &[&["price", "set", "painter", "--image-usd", "0.04"], prices.as_flattened()].concat()).await;
+    run_line_json(&app, &[&["price", "set", "painter", "--image-usd", "0.04"], prices.as_flattened()].concat()).await;
     for (options, cents, mark) in [
         (json!({}), 4.0, Value::Null),
         (json!({"quality": "hd"}), 8.0, Value::Null),
@@ -112,9 +113,9 @@ async fn items_without_a_price_cost_the_conservative_rates_under_a_budget() {
     ] {
         let mut body = options;
         (body["model"], body["prompt"]) = ("painter".into(), Script::default().text().into());
-        assert_eq!(charged(&budgeted, "/v1/images/generations", &body).await, (cents, mark), "{body}");
+        assert_eq!(post_and_get_cost(&budgeted, "/v1/images/generations", &body).await, (cents, mark), "{body}");
     }
-    let exported = done(&app, &["config", "export"]).await;
+    let exported = run_line_json(&app, &["config", "export"]).await;
     assert_eq!(
         exported["prices"]["painter"]["images"][1],
         json!({"size": "1792x1024", "quality": "hd", "nano_usd": 12 * CENT})

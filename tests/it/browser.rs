@@ -3,7 +3,7 @@
 //! Sources: W3C, `WebDriver`, Level 2. Network conditions use chromedriver's own `/chromium/network_conditions`
 //! endpoint.
 
-use crate::rig::PATIENCE;
+use crate::rig::TEST_TIMEOUT;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as STANDARD;
 use reqwest::{Client, Method};
@@ -40,13 +40,13 @@ impl Browser {
             vec!["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars"];
         args.extend(is_dark.then_some("--blink-settings=preferredColorScheme=0"));
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": args } } } });
-        let created = browser.ask(Method::POST, "/session", wanted).await.unwrap();
+        let created = browser.send_command(Method::POST, "/session", wanted).await.unwrap();
         browser.session = format!("{}/session/{}", browser.session, created["sessionId"].as_str().unwrap());
         browser
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
-        let request = self.client.request(method.clone(), format!("{}{path}", self.session)).timeout(PATIENCE);
+    async fn send_command(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
+        let request = self.client.request(method.clone(), format!("{}{path}", self.session)).timeout(TEST_TIMEOUT);
         let request = if method == Method::POST { request.json(&body) } else { request };
         let response = request.send().await.map_err(|error| error.to_string())?;
         let is_success = response.status().is_success();
@@ -55,11 +55,11 @@ impl Browser {
     }
 
     pub(crate) async fn open(&self, url: &str) {
-        self.ask(Method::POST, "/url", json!({ "url": url })).await.unwrap();
+        self.send_command(Method::POST, "/url", json!({ "url": url })).await.unwrap();
     }
 
     pub(crate) async fn url(&self) -> String {
-        self.ask(Method::GET, "/url", Value::Null).await.unwrap().as_str().unwrap().to_owned()
+        self.send_command(Method::GET, "/url", Value::Null).await.unwrap().as_str().unwrap().to_owned()
     }
 
     /// Waits for the element at the XPath `path` to exist, and returns its reference.
@@ -67,13 +67,13 @@ impl Browser {
         let locator = json!({ "using": "xpath", "value": path });
         let look = async {
             loop {
-                match self.ask(Method::POST, "/element", locator.clone()).await {
+                match self.send_command(Method::POST, "/element", locator.clone()).await {
                     Ok(found) => return found[ELEMENT].as_str().unwrap().to_owned(),
                     Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 }
             }
         };
-        match tokio::time::timeout(PATIENCE, look).await {
+        match tokio::time::timeout(TEST_TIMEOUT, look).await {
             Ok(found) => found,
             Err(_) => panic!("nothing is at {path}: {}", self.text().await),
         }
@@ -86,38 +86,39 @@ impl Browser {
         let press = async {
             loop {
                 let element = self.element(&path).await;
-                if self.ask(Method::POST, &format!("/element/{element}/click"), json!({})).await.is_ok() {
+                if self.send_command(Method::POST, &format!("/element/{element}/click"), json!({})).await.is_ok() {
                     return;
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, press).await.unwrap_or_else(|_| panic!("`{name}` cannot be pressed"));
+        tokio::time::timeout(TEST_TIMEOUT, press).await.unwrap_or_else(|_| panic!("`{name}` cannot be pressed"));
     }
 
     /// Clicks the element that matches a CSS selector. Use this for elements without text.
     pub(crate) async fn click(&self, selector: &str) {
-        let found = self.ask(Method::POST, "/element", json!({ "using": "css selector", "value": selector })).await;
+        let found =
+            self.send_command(Method::POST, "/element", json!({ "using": "css selector", "value": selector })).await;
         let element = found.unwrap()[ELEMENT].as_str().unwrap().to_owned();
-        self.ask(Method::POST, &format!("/element/{element}/click"), json!({})).await.unwrap();
+        self.send_command(Method::POST, &format!("/element/{element}/click"), json!({})).await.unwrap();
     }
 
     /// Types `text` into the focused element.
-    pub(crate) async fn keys(&self, text: &str) {
-        let active = self.ask(Method::GET, "/element/active", Value::Null).await.unwrap();
+    pub(crate) async fn type_text(&self, text: &str) {
+        let active = self.send_command(Method::GET, "/element/active", Value::Null).await.unwrap();
         let element = active[ELEMENT].as_str().unwrap();
-        self.ask(Method::POST, &format!("/element/{element}/value"), json!({ "text": text })).await.unwrap();
+        self.send_command(Method::POST, &format!("/element/{element}/value"), json!({ "text": text })).await.unwrap();
     }
 
     /// Replaces the content of the field labeled `label` with `text`.
     pub(crate) async fn fill(&self, label: &str, text: &str) {
         let path = format!("//label[starts-with(normalize-space(text()), '{label}')]/*[self::input or self::textarea]");
         let element = self.element(&path).await;
-        self.ask(Method::POST, &format!("/element/{element}/clear"), json!({})).await.unwrap();
-        self.ask(Method::POST, &format!("/element/{element}/value"), json!({ "text": text })).await.unwrap();
+        self.send_command(Method::POST, &format!("/element/{element}/clear"), json!({})).await.unwrap();
+        self.send_command(Method::POST, &format!("/element/{element}/value"), json!({ "text": text })).await.unwrap();
     }
 
     pub(crate) async fn run(&self, script: &str) -> Value {
-        self.ask(Method::POST, "/execute/sync", json!({ "script": script, "args": [] })).await.unwrap()
+        self.send_command(Method::POST, "/execute/sync", json!({ "script": script, "args": [] })).await.unwrap()
     }
 
     /// Returns all visible text on the page.
@@ -126,7 +127,7 @@ impl Browser {
     }
 
     /// Waits until `text` is visible, and returns the text of the whole page.
-    pub(crate) async fn read(&self, text: &str) -> String {
+    pub(crate) async fn wait_for_text(&self, text: &str) -> String {
         let read = async {
             loop {
                 let page = self.text().await;
@@ -136,31 +137,33 @@ impl Browser {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        match tokio::time::timeout(PATIENCE, read).await {
+        match tokio::time::timeout(TEST_TIMEOUT, read).await {
             Ok(page) => page,
             Err(_) => panic!("`{text}` is nowhere on {}: {}", self.url().await, self.text().await),
         }
     }
 
     /// Adds latency to all responses and limits the throughput.
-    pub(crate) async fn slow(&self, latency_ms: u64, bytes_per_s: u64) {
+    pub(crate) async fn throttle(&self, latency_ms: u64, bytes_per_s: u64) {
         let conditions = json!({ "offline": false, "latency": latency_ms, "download_throughput": bytes_per_s, "upload_throughput": bytes_per_s });
-        self.ask(Method::POST, "/chromium/network_conditions", json!({ "network_conditions": conditions }))
+        self.send_command(Method::POST, "/chromium/network_conditions", json!({ "network_conditions": conditions }))
             .await
             .unwrap();
     }
 
-    pub(crate) async fn size(&self, width: u32, height: u32) {
-        self.ask(Method::POST, "/window/rect", json!({ "width": width, "height": height })).await.unwrap();
+    pub(crate) async fn resize(&self, width: u32, height: u32) {
+        self.send_command(Method::POST, "/window/rect", json!({ "width": width, "height": height })).await.unwrap();
     }
 
     /// Returns a PNG screenshot of the page.
-    pub(crate) async fn picture(&self) -> Vec<u8> {
-        STANDARD.decode(self.ask(Method::GET, "/screenshot", Value::Null).await.unwrap().as_str().unwrap()).unwrap()
+    pub(crate) async fn screenshot(&self) -> Vec<u8> {
+        STANDARD
+            .decode(self.send_command(Method::GET, "/screenshot", Value::Null).await.unwrap().as_str().unwrap())
+            .unwrap()
     }
 
     pub(crate) async fn close(mut self) {
-        let _ = self.ask(Method::DELETE, "", Value::Null).await;
+        let _ = self.send_command(Method::DELETE, "", Value::Null).await;
         let _ = self.driver.kill();
         let _ = self.driver.wait();
     }

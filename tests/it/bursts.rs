@@ -1,7 +1,7 @@
 //! Tests bursts of load: many keys that no node has seen, slow reports, and data stored for clients up to its size
 //! limit.
 
-use crate::rig::{app, client_with, until};
+use crate::rig::{app, client_with, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ async fn reports_run_serially_and_block_no_other_requests() {
         let query = format!("SELECT count(*) FROM pg_stat_activity WHERE {condition}");
         postgres.sql("postgres", &query).unwrap().parse::<usize>().unwrap()
     };
-    until(async || count("wait_event = 'PgSleep'") == 1).await;
+    wait_until(async || count("wait_event = 'PgSleep'") == 1).await;
     let reports: Vec<_> = (0..REPORTS)
         .map(|number| {
             let client = app.client.clone();
@@ -65,7 +65,7 @@ async fn reports_run_serially_and_block_no_other_requests() {
         })
         .collect();
     // PostgreSQL shows only the first 1,023 bytes of a query, which may not include the table's name.
-    until(async || count("wait_event = 'relation' AND query NOT LIKE 'INSERT%'") >= 2).await;
+    wait_until(async || count("wait_event = 'relation' AND query NOT LIKE 'INSERT%'") >= 2).await;
     for number in 0..10 {
         let client = client_with(&app, json!({ "name": format!("new {number}") })).await;
         assert_eq!(client.chat(&chat_body("m", "hello", 20)).await.unwrap().status, 200);

@@ -1,6 +1,6 @@
 //! Tests capacity limits: bursts, concurrency permits, context lengths, and separate limits for each model.
 
-use crate::rig::{app, begin, replies, served, sized, usage, waiting};
+use crate::rig::{app, join_replies, sized_body, spawn_chat, upstream_prompts, usage, wait_for_queued};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::client::chat_body;
@@ -12,20 +12,22 @@ async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
     let limited = app().pool("m", |pool| pool.tokens_per_sec(1_000).burst_tokens(1_000));
     let app = limited.pool("warm", |pool| pool).script(script).start().await.unwrap();
     // Warm up the key cache and the connections, so that the burst ends before much capacity is refilled.
-    let warm = (0..11).map(|_| begin(&app.client, chat_body("warm", "hello", 1), &[])).collect();
-    replies(warm).await;
+    let warm = (0..11).map(|_| spawn_chat(&app.client, chat_body("warm", "hello", 1), &[])).collect();
+    join_replies(warm).await;
     app.upstream.clear();
 
-    let first: Vec<_> = (0..11).map(|i| begin(&app.client, sized("m", &format!("{i:02}"), 100), &[])).collect();
+    let first: Vec<_> =
+        (0..11).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i:02}"), 100), &[])).collect();
     // The requests queued behind the burst consume the refill, so no burst capacity is available while they wait.
-    let behind: Vec<_> = (0..20).map(|i| begin(&app.client, sized("m", &format!("behind {i}"), 100), &[])).collect();
+    let behind: Vec<_> =
+        (0..20).map(|i| spawn_chat(&app.client, sized_body("m", &format!("behind {i}"), 100), &[])).collect();
     let full = |metrics: &support::Metrics| usage(metrics, "tokens", "m").1 >= 0.96;
     let metrics = app.client.metrics_until(Duration::from_secs(5), full).await.unwrap();
     assert_eq!(format!("{:.1}", usage(&metrics, "tokens", "m").1), "1.0");
     app.upstream.open();
 
     let mut waits = Vec::new();
-    for reply in replies(first).await.into_iter().chain(replies(behind).await) {
+    for reply in join_replies(first).await.into_iter().chain(join_replies(behind).await) {
         assert_eq!(reply.status, 200, "{}", reply.json());
         waits.push(reply.queue_wait_ms());
     }
@@ -41,24 +43,25 @@ async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
 async fn p0_cap_002_the_eleventh_long_request_waits_for_a_permit() {
     let limited = app().pool("m", |pool| pool.tokens_per_sec(1_000).rps(50).concurrent(10));
     let app = limited.script(Reply::tokens(1).held()).start().await.unwrap();
-    let mut pending: Vec<_> = (0..10).map(|i| begin(&app.client, sized("m", &format!("{i:02}"), 20), &[])).collect();
+    let mut pending: Vec<_> =
+        (0..10).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i:02}"), 20), &[])).collect();
     app.upstream.wait_in_flight(10).await;
-    pending.push(begin(&app.client, sized("m", "eleven", 20), &[]));
-    waiting(&app.client, 1).await;
+    pending.push(spawn_chat(&app.client, sized_body("m", "eleven", 20), &[]));
+    wait_for_queued(&app.client, 1).await;
     assert_eq!(app.upstream.stats().requests, 10);
 
     app.upstream.release(1);
     app.upstream.wait_arrived(11).await;
-    assert_eq!(served(&app.upstream)[10], "eleven");
+    assert_eq!(upstream_prompts(&app.upstream)[10], "eleven");
     app.upstream.set(Reply::tokens(1).head_delay(Duration::from_millis(15)));
     app.upstream.open();
-    let more = (0..60).map(|i| begin(&app.client, sized("m", &format!("more {i}"), 20), &[]));
+    let more = (0..60).map(|i| spawn_chat(&app.client, sized_body("m", &format!("more {i}"), 20), &[]));
     pending.extend(more.collect::<Vec<_>>());
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(app.upstream.stats().peak_in_flight, 10);
 }
 
-fn long(model: &str, bytes: usize) -> Value {
+fn long_body(model: &str, bytes: usize) -> Value {
     chat_body(model, &"a".repeat(bytes), 1_000)
 }
 
@@ -71,8 +74,8 @@ fn assert_too_long(reply: &ChatReply) {
 #[tokio::test]
 async fn p0_cap_003_a_prompt_over_the_context_limit_is_rejected() {
     let app = app().pool("m", |pool| pool.context(128_000)).start().await.unwrap();
-    assert_eq!(app.client.chat(&long("m", 100_000)).await.unwrap().status, 200);
-    let rejected = app.client.chat(&long("m", 150_000)).await.unwrap();
+    assert_eq!(app.client.chat(&long_body("m", 100_000)).await.unwrap().status, 200);
+    let rejected = app.client.chat(&long_body("m", 150_000)).await.unwrap();
     assert_too_long(&rejected);
     let message = rejected.json()["error"]["message"].as_str().unwrap().to_owned();
     assert!(message.contains("128000") && message.contains("151012"), "{message}");
@@ -92,10 +95,10 @@ async fn p0_cap_003_a_prompt_over_the_context_limit_goes_to_the_larger_model() {
     let pools = app().pool("m", |pool| pool.context(128_000).set("larger_model", "m-long"));
     let app = pools.pool("m-long", |pool| pool.context(200_000)).start().await.unwrap();
     for (bytes, model) in [(100_000, "m"), (150_000, "m-long")] {
-        let reply = app.client.chat(&long("m", bytes)).await.unwrap();
+        let reply = app.client.chat(&long_body("m", bytes)).await.unwrap();
         assert_eq!((reply.status, reply.header("x-tokligence-provider")), (200, model));
     }
-    assert_too_long(&app.client.chat(&long("m", 250_000)).await.unwrap());
+    assert_too_long(&app.client.chat(&long_body("m", 250_000)).await.unwrap());
     let models: Vec<_> = app.upstream.calls().into_iter().map(|call| call.model).collect();
     assert_eq!(models, ["m", "m-long"]);
 }
@@ -124,18 +127,18 @@ async fn p0_loc_002_a_model_at_its_limit_does_not_affect_another() {
     let pools = app().pool("full", |pool| pool.concurrent(1)).pool("free", |pool| pool.concurrent(1));
     let script = Script::default().on_model("full", Reply::tokens(1).held());
     let app = pools.script(script).start().await.unwrap();
-    let held = begin(&app.client, sized("full", "held", 100), &[]);
+    let held = spawn_chat(&app.client, sized_body("full", "held", 100), &[]);
     app.upstream.wait_in_flight(1).await;
-    let queued = begin(&app.client, sized("full", "queued", 100), &[]);
-    waiting(&app.client, 1).await;
+    let queued = spawn_chat(&app.client, sized_body("full", "queued", 100), &[]);
+    wait_for_queued(&app.client, 1).await;
     for i in 0..5 {
-        let reply = app.client.chat(&sized("free", &format!("free {i}"), 100)).await.unwrap();
+        let reply = app.client.chat(&sized_body("free", &format!("free {i}"), 100)).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
     assert!(!queued.is_finished());
     assert_eq!(app.upstream.stats().models["full"].requests, 1);
     app.upstream.open();
-    let replies = replies(vec![held, queued]).await;
+    let replies = join_replies(vec![held, queued]).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
     assert_eq!(app.upstream.stats().models["full"].peak_in_flight, 1);
 }
@@ -143,22 +146,23 @@ async fn p0_loc_002_a_model_at_its_limit_does_not_affect_another() {
 #[tokio::test]
 async fn a_raised_limit_admits_queued_requests_and_a_lowered_one_applies_from_then_on() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
-    let mut pending: Vec<_> = (0..6).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
-    waiting(&app.client, 5).await;
+    let mut pending: Vec<_> =
+        (0..6).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i}"), 100), &[])).collect();
+    wait_for_queued(&app.client, 5).await;
     app.client.set_pool("m", &json!({"concurrent": 4})).await.unwrap();
     app.upstream.wait_in_flight(4).await;
-    waiting(&app.client, 2).await;
+    wait_for_queued(&app.client, 2).await;
     app.client.set_pool("m", &json!({"concurrent": 2})).await.unwrap();
     // Two requests complete and no queued request replaces them. Only a third completion frees a permit.
     app.upstream.release(2);
     app.upstream.wait_ended(2).await;
     app.upstream.wait_in_flight(2).await;
-    pending.push(begin(&app.client, sized("m", "late", 100), &[]));
-    waiting(&app.client, 3).await;
+    pending.push(spawn_chat(&app.client, sized_body("m", "late", 100), &[]));
+    wait_for_queued(&app.client, 3).await;
     assert_eq!(app.upstream.stats().requests, 4);
     app.upstream.clear();
     app.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(app.upstream.stats().peak_in_flight, 2);
 }
 
@@ -177,13 +181,14 @@ async fn all_models_of_a_wildcard_pool_share_its_limits_and_an_alias_has_none_of
     let app = app().pool("gpt-*", |pool| pool.concurrent(2)).script(Reply::tokens(1).held());
     let app = app.set("aliases.best", "gpt-5").start().await.unwrap();
     let models = ["gpt-4", "gpt-5", "best", "gpt-4"];
-    let pending: Vec<_> = models.iter().map(|model| begin(&app.client, sized(model, "x", 100), &[])).collect();
+    let pending: Vec<_> =
+        models.iter().map(|model| spawn_chat(&app.client, sized_body(model, "x", 100), &[])).collect();
     app.upstream.wait_in_flight(2).await;
-    waiting(&app.client, 2).await;
+    wait_for_queued(&app.client, 2).await;
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(usage(&metrics, "concurrent", "gpt-*"), (2.0, 1.0));
     app.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     let mut models: Vec<_> = app.upstream.calls().into_iter().map(|call| call.model).collect();
     models.sort();
     assert_eq!(models, ["gpt-4", "gpt-4", "gpt-5", "gpt-5"]);
@@ -194,11 +199,12 @@ async fn all_models_of_a_wildcard_pool_share_its_limits_and_an_alias_has_none_of
 async fn with_scheduling_off_limits_are_ignored_but_keys_and_usage_still_apply() {
     let app = app().pool("m", |pool| pool.concurrent(1).rps(1)).set("scheduling.enabled", false);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
-    let pending: Vec<_> = (0..10).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
+    let pending: Vec<_> =
+        (0..10).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i}"), 100), &[])).collect();
     app.upstream.wait_in_flight(10).await;
     app.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(crate::rig::usage_rows(&app.client, 10).await.len(), 10);
-    let stranger = app.client.with_key("tok_unknown").chat(&sized("m", "x", 100)).await.unwrap();
+    let stranger = app.client.with_key("tok_unknown").chat(&sized_body("m", "x", 100)).await.unwrap();
     assert_eq!((stranger.status, stranger.error_code().as_str()), (401, "invalid_api_key"));
 }

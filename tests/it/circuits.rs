@@ -3,7 +3,7 @@
 //! Failures on all nodes count toward opening a breaker, and a single probe tests the target. Other requests are routed
 //! elsewhere or rejected immediately. The tests rely on the upstream's own request count.
 
-use crate::rig::{GATEWAYD, PATIENCE, Pending, app, begin, idle, replies};
+use crate::rig::{GATEWAYD, Pending, TEST_TIMEOUT, app, join_replies, spawn_chat, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use support::client::chat_body;
@@ -21,23 +21,23 @@ fn hello() -> Json {
 }
 
 /// Starts three nodes whose circuit breakers allow a probe after `open_ms` milliseconds.
-async fn three(open_ms: i64) -> Cluster {
+async fn start_cluster(open_ms: i64) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(20));
     let cluster = cluster.set("circuit.failures", 3).set("circuit.open_ms", open_ms);
     cluster.start().await.unwrap()
 }
 
 /// Waits until a node reports `state` for the circuit breaker of `target`.
-async fn stands(client: &GatewayClient, target: &str, state: f64) {
+async fn wait_for_state(client: &GatewayClient, target: &str, state: f64) {
     let labels = [("provider", target)];
     let condition =
         |metrics: &support::Metrics| metrics.get("tokligence_circuit_breaker_state", &labels) == Some(state);
-    client.metrics_until(PATIENCE, condition).await.unwrap();
+    client.metrics_until(TEST_TIMEOUT, condition).await.unwrap();
 }
 
-async fn everywhere(cluster: &Cluster, state: f64) {
+async fn wait_for_state_on_all(cluster: &Cluster, state: f64) {
     for client in &cluster.clients {
-        stands(client, "m", state).await;
+        wait_for_state(client, "m", state).await;
     }
 }
 
@@ -47,19 +47,19 @@ async fn fail_once_on_each(cluster: &Cluster) {
     for client in &cluster.clients {
         assert_eq!(client.chat(&hello()).await.unwrap().status, 500);
     }
-    everywhere(cluster, OPEN).await;
+    wait_for_state_on_all(cluster, OPEN).await;
 }
 
 /// Sends sequential requests to every node until the upstream has received `calls` requests, and returns the pending
 /// probe. No other request may reach the upstream.
 async fn until_probed(cluster: &Cluster, calls: u64) -> Pending {
-    tokio::time::timeout(PATIENCE, ask_for_probe(cluster, calls)).await.expect("a probe goes out")
+    tokio::time::timeout(TEST_TIMEOUT, send_until_probe(cluster, calls)).await.expect("a probe goes out")
 }
 
-async fn ask_for_probe(cluster: &Cluster, calls: u64) -> Pending {
+async fn send_until_probe(cluster: &Cluster, calls: u64) -> Pending {
     loop {
         for client in &cluster.clients {
-            let mut pending = begin(client, hello(), &[]);
+            let mut pending = spawn_chat(client, hello(), &[]);
             tokio::select! {
                 biased;
                 _ = cluster.upstream.wait_arrived(calls) => return pending,
@@ -72,7 +72,7 @@ async fn ask_for_probe(cluster: &Cluster, calls: u64) -> Pending {
 #[tokio::test]
 async fn p1_cb_001_three_failures_on_three_nodes_open_the_circuit_on_every_node() {
     // This circuit breaker stays open for the whole test.
-    let cluster = three(600_000).await;
+    let cluster = start_cluster(600_000).await;
     fail_once_on_each(&cluster).await;
     let calls = cluster.upstream.stats().requests;
     assert_eq!(calls, 3);
@@ -83,45 +83,45 @@ async fn p1_cb_001_three_failures_on_three_nodes_open_the_circuit_on_every_node(
             let seconds: u64 = reply.header("retry-after").parse().unwrap();
             assert!((1..=600).contains(&seconds), "{seconds}");
         }
-        idle(client).await;
+        wait_until_idle(client).await;
     }
     assert_eq!(cluster.upstream.stats().requests, calls, "an open circuit was called");
 }
 
 #[tokio::test]
 async fn p1_cb_002_one_cluster_wide_probe_closes_or_reopens_the_circuit() {
-    let cluster = three(1_000).await;
+    let cluster = start_cluster(1_000).await;
     fail_once_on_each(&cluster).await;
     // The first probe fails, so the circuit breaker reopens for the same duration.
     let failed = until_probed(&cluster, 4).await;
     assert_eq!(failed.await.unwrap().status, 500);
-    everywhere(&cluster, OPEN).await;
+    wait_for_state_on_all(&cluster, OPEN).await;
 
     cluster.upstream.set(Reply::tokens(1).held());
     let probe = until_probed(&cluster, 5).await;
-    everywhere(&cluster, HALF_OPEN).await;
+    wait_for_state_on_all(&cluster, HALF_OPEN).await;
     let meanwhile: Vec<_> =
-        cluster.clients.iter().flat_map(|client| (0..10).map(|_| begin(client, hello(), &[]))).collect();
-    for reply in replies(meanwhile).await {
+        cluster.clients.iter().flat_map(|client| (0..10).map(|_| spawn_chat(client, hello(), &[]))).collect();
+    for reply in join_replies(meanwhile).await {
         assert_eq!((reply.status, reply.error_code().as_str()), (503, "circuit_open"));
     }
     assert_eq!(cluster.upstream.stats().requests, 5, "a second probe is out");
     cluster.upstream.open();
     assert_eq!(probe.await.unwrap().status, 200);
-    everywhere(&cluster, CLOSED).await;
+    wait_for_state_on_all(&cluster, CLOSED).await;
     for client in &cluster.clients {
         assert_eq!(client.chat(&hello()).await.unwrap().status, 200);
-        idle(client).await;
+        wait_until_idle(client).await;
     }
 }
 
 #[tokio::test]
 async fn a_probe_ends_when_its_process_exits() {
-    let mut cluster = three(300).await;
+    let mut cluster = start_cluster(300).await;
     fail_once_on_each(&cluster).await;
     cluster.upstream.set(Reply::hang());
     let probe = until_probed(&cluster, 4).await;
-    everywhere(&cluster, HALF_OPEN).await;
+    wait_for_state_on_all(&cluster, HALF_OPEN).await;
     let (status, circuit) = cluster.clients[0].admin(Method::GET, "/circuits/m", None).await.unwrap();
     assert_eq!((status, &circuit["state"]), (200, &json!("half_open")), "{circuit}");
     let node = usize::try_from(circuit["probe_node"].as_u64().unwrap()).unwrap();
@@ -133,22 +133,22 @@ async fn a_probe_ends_when_its_process_exits() {
     cluster.restart(node).await.unwrap();
     let again = until_probed(&cluster, 5).await;
     assert_eq!(again.await.unwrap().status, 200);
-    everywhere(&cluster, CLOSED).await;
+    wait_for_state_on_all(&cluster, CLOSED).await;
 }
 
 #[tokio::test]
 async fn a_probe_whose_client_disconnects_allows_another_probe() {
-    let cluster = three(300).await;
+    let cluster = start_cluster(300).await;
     fail_once_on_each(&cluster).await;
     cluster.upstream.set(Reply::hang());
     let gone = until_probed(&cluster, 4).await;
-    everywhere(&cluster, HALF_OPEN).await;
+    wait_for_state_on_all(&cluster, HALF_OPEN).await;
     gone.abort();
     cluster.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     cluster.upstream.set(Reply::tokens(1));
     let again = until_probed(&cluster, 5).await;
     assert_eq!(again.await.unwrap().status, 200);
-    everywhere(&cluster, CLOSED).await;
+    wait_for_state_on_all(&cluster, CLOSED).await;
 }
 
 #[tokio::test]
@@ -167,13 +167,13 @@ async fn int_002_when_a_provider_fails_its_requests_go_to_the_fallback() {
         let reply = app.client.chat(&chat_body("A", "hello", 50)).await.unwrap();
         assert_eq!((reply.status, reply.header("x-tokligence-provider")), (200, "B"));
     }
-    stands(&app.client, "A", OPEN).await;
+    wait_for_state(&app.client, "A", OPEN).await;
     for _ in 0..5 {
         let reply = app.client.chat(&chat_body("A", "hello", 50)).await.unwrap();
         assert_eq!((reply.status, reply.header("x-tokligence-provider")), (200, "B"));
     }
     assert_eq!((app.upstream.stats().requests, b.stats().requests), (3, 8));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 /// Guards against a deadlock in which the second request waits for a lock that it already holds, which blocks the whole
@@ -185,11 +185,11 @@ async fn concurrent_requests_for_one_probe_all_get_responses() {
     app.upstream.set(Reply::status(500));
     let probed = async {
         while app.upstream.stats().requests < 10 {
-            let pending = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
-            assert!(replies(pending).await.iter().all(|reply| [500, 503].contains(&reply.status)));
+            let pending = (0..20).map(|_| spawn_chat(&app.client, hello(), &[])).collect();
+            assert!(join_replies(pending).await.iter().all(|reply| [500, 503].contains(&reply.status)));
         }
     };
-    tokio::time::timeout(PATIENCE, probed).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, probed).await.unwrap();
 }
 
 #[tokio::test]
@@ -208,10 +208,10 @@ async fn a_response_or_rejection_between_failures_keeps_the_circuit_closed() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, recorded).await.unwrap();
+        tokio::time::timeout(TEST_TIMEOUT, recorded).await.unwrap();
     }
     assert_eq!(app.upstream.stats().requests, 9);
-    stands(&app.client, "m", CLOSED).await;
+    wait_for_state(&app.client, "m", CLOSED).await;
 }
 
 pub(crate) async fn gateway(client: &GatewayClient, line: &str) -> (i32, String) {

@@ -1,13 +1,13 @@
 //! `gateway status`, the one-step `gateway model create`, and the former names of commands and options.
 
-use crate::command::{done, gateway, run, said};
+use crate::command::{cli_json, gateway, output_text, run};
 use crate::rig::app;
 use serde_json::json;
 
 #[tokio::test]
 async fn status_summarizes_the_cluster_its_models_and_its_issues() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let status = done(&app.gateway, &["status"]).await;
+    let status = cli_json(&app.gateway, &["status"]).await;
     assert_eq!(status["endpoint"], app.gateway.base_url());
     assert_eq!(status["versions"], json!([env!("CARGO_PKG_VERSION")]));
     assert_eq!(status["cluster"]["state"], "healthy", "{status}");
@@ -16,17 +16,17 @@ async fn status_summarizes_the_cluster_its_models_and_its_issues() {
     };
     assert_eq!(state_of_m(&status), "available");
 
-    let targets = done(&app.gateway, &["model", "target", "list", "m"]).await;
-    done(&app.gateway, &["model", "circuit", "open", targets[0]["name"].as_str().unwrap()]).await;
-    let status = done(&app.gateway, &["status"]).await;
+    let targets = cli_json(&app.gateway, &["model", "target", "list", "m"]).await;
+    cli_json(&app.gateway, &["model", "circuit", "open", targets[0]["name"].as_str().unwrap()]).await;
+    let status = cli_json(&app.gateway, &["status"]).await;
     assert_eq!(state_of_m(&status), "unavailable");
     assert!(status["active_issues"].as_u64().unwrap() > 0, "{status}");
-    let text = said(&gateway(&app.gateway, &["status"]).await);
+    let text = output_text(&gateway(&app.gateway, &["status"]).await);
     assert!(text.contains("healthy (1 of 1 node up") && text.contains("`gateway doctor`"), "{text}");
 
     let with_wrong_key = run(&["status", "--endpoint", &app.gateway.base_url(), "--admin-key", "wrong"]).await;
     assert_eq!(with_wrong_key.status.code(), Some(7));
-    assert!(said(&with_wrong_key).contains("rejected the key as invalid"), "{}", said(&with_wrong_key));
+    assert!(output_text(&with_wrong_key).contains("rejected the key as invalid"), "{}", output_text(&with_wrong_key));
 }
 
 #[tokio::test]
@@ -37,27 +37,27 @@ async fn one_command_creates_a_model_with_its_price_limits_and_fallback() {
 
     // A rejected model leaves neither a model nor a price behind.
     let rejected = gateway(&app.gateway, &[&create[..], &["--fallback", "missing"]].concat()).await;
-    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
-    assert!(said(&rejected).contains("The price was not set."), "{}", said(&rejected));
+    assert_eq!(rejected.status.code(), Some(1), "{}", output_text(&rejected));
+    assert!(output_text(&rejected).contains("The price was not set."), "{}", output_text(&rejected));
     for list in [&["model", "list"][..], &["model", "price", "list"]] {
-        assert!(!done(&app.gateway, list).await.to_string().contains("acme"), "{list:?}");
+        assert!(!cli_json(&app.gateway, list).await.to_string().contains("acme"), "{list:?}");
     }
-    let without_url = said(&gateway(&app.gateway, &["model", "create", "foo"]).await);
+    let without_url = output_text(&gateway(&app.gateway, &["model", "create", "foo"]).await);
     assert!(without_url.contains("`--base-url` is required"), "{without_url}");
     assert_eq!(gateway(&app.gateway, &create[..7]).await.status.code(), Some(2), "an output price is required");
 
     let options = ["--rpm", "600", "--tpm", "2M", "--fallback", "m"];
-    let created = done(&app.gateway, &[&create[..], &options].concat()).await;
+    let created = cli_json(&app.gateway, &[&create[..], &options].concat()).await;
     assert_eq!(created["fallback"], json!(["m"]));
     assert_eq!(created["price"]["output_nano_usd_per_1k"], 15_000_000);
-    let limits = done(&app.gateway, &["model", "limits", "show", "acme"]).await;
+    let limits = cli_json(&app.gateway, &["model", "limits", "show", "acme"]).await;
     assert_eq!(limits["limits"]["rpm"], 600);
     assert_eq!(limits["limits"]["tokens_per_min"], 2_000_000);
-    let shown = said(&gateway(&app.gateway, &["model", "show", "acme"]).await);
+    let shown = output_text(&gateway(&app.gateway, &["model", "show", "acme"]).await);
     assert!(shown.contains("$3.00 input, $15.00 output") && shown.contains("acme: closed"), "{shown}");
 
     // A model from the configuration file gets a price without being overridden.
-    let priced = done(&app.gateway, &["model", "update", "m", "--input-price", "1", "--output-price", "2"]).await;
+    let priced = cli_json(&app.gateway, &["model", "update", "m", "--input-price", "1", "--output-price", "2"]).await;
     assert_eq!(priced["from"], "file");
     assert_eq!(priced["price"]["input_nano_usd_per_1k"], 1_000_000);
 }
@@ -65,7 +65,7 @@ async fn one_command_creates_a_model_with_its_price_limits_and_fallback() {
 #[tokio::test]
 async fn old_commands_and_options_still_work() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let json_of = async |line: &str| done(&app.gateway, &line.split(' ').collect::<Vec<_>>()).await;
+    let json_of = async |line: &str| cli_json(&app.gateway, &line.split(' ').collect::<Vec<_>>()).await;
     let added = json_of("model add old --dialect loopback --tokens-per-min 6000 --concurrent 4").await;
     assert_eq!(added["set"]["max_tokens_per_min"], 6_000);
     assert_eq!(json_of("pool set old --concurrent 5").await["limits"]["concurrent"], 5);
@@ -80,7 +80,7 @@ async fn old_commands_and_options_still_work() {
         assert_eq!(json_of(old).await, json_of(new).await, "{old}");
     }
     for command in ["pool set old --tokens-per-min 1M", "model limits update old --tpm 1M"] {
-        assert_eq!(done(&app.gateway, &["preview", command]).await["commands"], json!([command]));
+        assert_eq!(cli_json(&app.gateway, &["preview", command]).await["commands"], json!([command]));
     }
     for line in ["alias remove best", "price rm old", "pool rm old --confirm old", "--yes model remove old"] {
         json_of(line).await;

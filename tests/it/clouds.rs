@@ -19,7 +19,7 @@ const ONE_OF_EACH: &str = r#"
     aws = { auth = "aws", region = "eu-central-1", upstream_model = "eu.anthropic.claude-opus-5" }
 "#;
 
-async fn ask(client: &GatewayClient, model: &str) -> ChatReply {
+async fn send_chat(client: &GatewayClient, model: &str) -> ChatReply {
     client.chat(&support::client::chat_body(model, "hello", 50)).await.unwrap()
 }
 

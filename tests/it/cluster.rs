@@ -1,7 +1,7 @@
 //! Tests that a limit shared by three nodes is enforced exactly across the cluster under any failure. The tests rely on
 //! the upstream's own request count.
 
-use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized, until};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, join_replies, report, sized_body, spawn_chat, wait_until};
 use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use support::{Cluster, ClusterBuilder, GatewayClient, Reply};
 
 const BURST: u64 = 60;
 
-fn three() -> ClusterBuilder {
+fn cluster_builder() -> ClusterBuilder {
     // The limit is 60 requests per minute, with an initial burst of 60.
     let of_60_rpm = |pool: support::Pool| pool.set("max_rpm", 60).set("burst_requests", 60);
     ClusterBuilder::new(GATEWAYD, 3).pool("m", of_60_rpm)
@@ -25,7 +25,7 @@ async fn send(cluster: &Cluster, count: usize) -> u64 {
             let mut served = 0;
             for item in 0..share {
                 let headers = [("x-tokligence-timeout-ms", "500")];
-                let reply = client.chat_with(&sized("m", &format!("{item}"), 50), &headers).await;
+                let reply = client.chat_with(&sized_body("m", &format!("{item}"), 50), &headers).await;
                 served += u64::from(reply.is_ok_and(|reply| reply.status == 200));
             }
             served
@@ -35,93 +35,93 @@ async fn send(cluster: &Cluster, count: usize) -> u64 {
 }
 
 /// Returns the maximum number of requests that a limit of 60 RPM with a burst of 60 can admit since `started_us`.
-fn most(started_us: u64) -> u64 {
+fn max_admitted(started_us: u64) -> u64 {
     BURST + clock::elapsed_since(started_us).as_secs() + 1
 }
 
-async fn nothing_is_out(cluster: &Cluster) {
+async fn wait_for_none_in_flight(cluster: &Cluster) {
     for (node, client) in cluster.nodes.iter().zip(&cluster.clients) {
         if node.pid().is_some() {
             let quiet = |metrics: &support::Metrics| metrics.sum("tokligence_requests_in_flight", &[]) == 0.0;
-            client.metrics_until(PATIENCE, quiet).await.unwrap();
+            client.metrics_until(TEST_TIMEOUT, quiet).await.unwrap();
         }
     }
 }
 
 #[tokio::test]
 async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
-    let cluster = three().start().await.unwrap();
+    let cluster = cluster_builder().start().await.unwrap();
     let started = clock::boot_us();
     let served = send(&cluster, 300).await;
     let passed = cluster.upstream.stats().requests;
     let seconds = clock::elapsed_since(started).as_secs_f64();
     report(&format!("{passed} of 300 passed in {seconds:.1} s"));
     assert_eq!(passed, served);
-    assert!(passed <= most(started), "{passed} in {seconds:.1} s");
+    assert!(passed <= max_admitted(started), "{passed} in {seconds:.1} s");
     assert!(passed >= BURST, "{passed} in {seconds:.1} s");
-    nothing_is_out(&cluster).await;
+    wait_for_none_in_flight(&cluster).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed() {
-    let mut cluster = three().start().await.unwrap();
+    let mut cluster = cluster_builder().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let started = clock::boot_us();
     let before = send(&cluster, 30).await;
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
     let mut after = 0;
-    while after == 0 && clock::elapsed_since(killed) < PATIENCE {
+    while after == 0 && clock::elapsed_since(killed) < TEST_TIMEOUT {
         after += send(&cluster, 6).await;
     }
     report(&format!("served again {} ms after the leader was killed", clock::elapsed_since(killed).as_millis()));
     after += send(&cluster, 240).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
+    assert!(passed <= max_admitted(started), "{passed} after {:?}", clock::elapsed_since(started));
     assert!(before == 30 && after > 0, "{before} before, {after} after");
     // The rate capacity that the dead node held is burned when its lease expires, and is restored by refill.
     cluster.restart(leader).await.unwrap();
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
-    assert!(cluster.upstream.stats().requests <= most(started));
-    nothing_is_out(&cluster).await;
+    assert!(cluster.upstream.stats().requests <= max_admitted(started));
+    wait_for_none_in_flight(&cluster).await;
 }
 
 #[tokio::test]
 async fn a_partitioned_node_stops_admitting_when_its_lease_expires() {
-    let cluster = three().start().await.unwrap();
+    let cluster = cluster_builder().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let cut = leader % 3 + 1;
     let started = clock::boot_us();
     send(&cluster, 15).await;
     cluster.isolate(cut, true);
     let served = send(&cluster, 240).await;
-    assert!(cluster.upstream.stats().requests <= most(started), "{served} more");
-    tokio::time::timeout(PATIENCE, async {
+    assert!(cluster.upstream.stats().requests <= max_admitted(started), "{served} more");
+    tokio::time::timeout(TEST_TIMEOUT, async {
         // The node's lease has expired, so any request that it admits now would exceed the limit.
-        while cluster.clients[cut - 1].chat_with(&sized("m", "late", 50), &[]).await.unwrap().status == 200 {}
+        while cluster.clients[cut - 1].chat_with(&sized_body("m", "late", 50), &[]).await.unwrap().status == 200 {}
     })
     .await
     .unwrap();
     cluster.isolate(cut, false);
     let agreed = cluster.leader().await.unwrap();
     assert!(agreed > 0);
-    let served_again = tokio::time::timeout(PATIENCE, async {
+    let served_again = tokio::time::timeout(TEST_TIMEOUT, async {
         let headers = [("x-tokligence-timeout-ms", "2000")];
-        while cluster.clients[cut - 1].chat_with(&sized("m", "back", 50), &headers).await.unwrap().status != 200 {}
+        while cluster.clients[cut - 1].chat_with(&sized_body("m", "back", 50), &headers).await.unwrap().status != 200 {}
     });
     served_again.await.expect("a node that is back serves again");
-    assert!(cluster.upstream.stats().requests <= most(started));
+    assert!(cluster.upstream.stats().requests <= max_admitted(started));
 }
 
 /// Sends requests before `inject_fault`, after it, and after `recover`. Asserts that the limit is never exceeded and
 /// that every healthy node serves requests.
-async fn holds_through(
+async fn assert_limit_holds_through(
     inject_fault: impl AsyncFnOnce(&mut Cluster, usize),
     recover: impl AsyncFnOnce(&mut Cluster, usize),
     on_leader: bool,
 ) {
-    let mut cluster = three().start().await.unwrap();
+    let mut cluster = cluster_builder().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let victim = if on_leader { leader } else { leader % 3 + 1 };
     let started = clock::boot_us();
@@ -137,7 +137,7 @@ async fn holds_through(
     while clock::elapsed_since(fault_at) < Duration::from_secs(6) {
         for client in &others {
             let headers = [("x-tokligence-timeout-ms", "1500")];
-            let reply = client.chat_with(&sized("m", "on", 50), &headers).await.unwrap();
+            let reply = client.chat_with(&sized_body("m", "on", 50), &headers).await.unwrap();
             if reply.status == 200 {
                 served += 1;
                 longest_us = longest_us.max(clock::boot_us() - last_us);
@@ -145,7 +145,7 @@ async fn holds_through(
             }
         }
         let passed = cluster.upstream.stats().requests;
-        assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
+        assert!(passed <= max_admitted(started), "{passed} after {:?}", clock::elapsed_since(started));
     }
     report(&format!("{served} served in 6 s after the fault, longest gap {} ms", longest_us / 1_000));
     assert!(served > 0);
@@ -153,44 +153,44 @@ async fn holds_through(
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
     let passed = cluster.upstream.stats().requests;
-    assert!(passed <= most(started), "{passed} after {:?}", clock::elapsed_since(started));
+    assert!(passed <= max_admitted(started), "{passed} after {:?}", clock::elapsed_since(started));
     // The capacity lost with the node is burned once. After that, the full rate is admitted.
-    assert!(passed + BURST / 2 >= most(started), "{passed} after {:?}", clock::elapsed_since(started));
+    assert!(passed + BURST / 2 >= max_admitted(started), "{passed} after {:?}", clock::elapsed_since(started));
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_a_follower_is_killed() {
     let kill = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].kill9().await.unwrap();
-    holds_through(kill, async |cluster, node| cluster.restart(node).await.unwrap(), false).await;
+    assert_limit_holds_through(kill, async |cluster, node| cluster.restart(node).await.unwrap(), false).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_a_node_is_paused_past_its_lease_and_resumes() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
-    holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), false).await;
+    assert_limit_holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), false).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_the_leader_is_paused_past_its_lease_and_resumes() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
-    holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), true).await;
+    assert_limit_holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), true).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_the_leader_is_partitioned() {
     let cut = async |cluster: &mut Cluster, node: usize| cluster.isolate(node, true);
-    holds_through(cut, async |cluster, node| cluster.isolate(node, false), true).await;
+    assert_limit_holds_through(cut, async |cluster, node| cluster.isolate(node, false), true).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_the_leader_can_receive_but_not_send() {
     let mute = async |cluster: &mut Cluster, node: usize| cluster.mute(node, true);
-    holds_through(mute, async |cluster, node| cluster.mute(node, false), true).await;
+    assert_limit_holds_through(mute, async |cluster, node| cluster.mute(node, false), true).await;
 }
 
 #[tokio::test]
 async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
-    let mut cluster = three().start().await.unwrap();
+    let mut cluster = cluster_builder().start().await.unwrap();
     let started = clock::boot_us();
     send(&cluster, 30).await;
     for node in &mut cluster.nodes {
@@ -204,11 +204,11 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     let served = send(&cluster, 150).await;
     let passed = cluster.upstream.stats().requests;
     assert!(
-        passed <= most(started) && served > 0,
+        passed <= max_admitted(started) && served > 0,
         "{passed} after {:?}, {served} since the restart",
         clock::elapsed_since(started)
     );
-    nothing_is_out(&cluster).await;
+    wait_for_none_in_flight(&cluster).await;
 }
 
 #[tokio::test]
@@ -216,14 +216,14 @@ async fn a_limit_of_ten_permits_across_three_nodes_is_never_exceeded() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(10));
     let cluster = cluster.script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> =
-        (0..30).map(|i| begin(&cluster.clients[i % 3], sized("m", &format!("{i}"), 50), &[])).collect();
+        (0..30).map(|i| spawn_chat(&cluster.clients[i % 3], sized_body("m", &format!("{i}"), 50), &[])).collect();
     cluster.upstream.wait_in_flight(10).await;
     for done in 1..=20 {
         cluster.upstream.release(1);
         cluster.upstream.wait_arrived(10 + done).await;
     }
     cluster.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 10);
 }
 
@@ -239,31 +239,35 @@ async fn wait_for_leader_to_receive_queue(client: &GatewayClient) {
         // The age is zero if the node has no lease yet.
         lease_age > 0.0 && lease_age < queued_for
     };
-    until(is_acknowledged).await;
+    wait_until(is_acknowledged).await;
 }
 
 #[tokio::test]
 async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     let one = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1));
     let cluster = one.set("scheduling.priority_levels", 10).script(Reply::tokens(1).held()).start().await.unwrap();
-    let held = begin(&cluster.clients[0], sized("m", "held", 50), &[]);
+    let held = spawn_chat(&cluster.clients[0], sized_body("m", "held", 50), &[]);
     cluster.upstream.wait_in_flight(1).await;
-    let low =
-        |node: usize| begin(&cluster.clients[node], sized("m", "9", 50), &[("x-tokligence-priority", "9".to_owned())]);
+    let low = |node: usize| {
+        spawn_chat(&cluster.clients[node], sized_body("m", "9", 50), &[("x-tokligence-priority", "9".to_owned())])
+    };
     let lows: Vec<_> = [1, 2, 1, 2].map(low).into();
     for node in [1, 2] {
         let two = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 2.0;
-        cluster.clients[node].metrics_until(PATIENCE, two).await.unwrap();
+        cluster.clients[node].metrics_until(TEST_TIMEOUT, two).await.unwrap();
     }
-    let urgent = begin(&cluster.clients[0], sized("m", "0", 50), &[("x-tokligence-priority", "0".to_owned())]);
+    let urgent =
+        spawn_chat(&cluster.clients[0], sized_body("m", "0", 50), &[("x-tokligence-priority", "0".to_owned())]);
     let one_waits = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 1.0;
-    cluster.clients[0].metrics_until(PATIENCE, one_waits).await.unwrap();
+    cluster.clients[0].metrics_until(TEST_TIMEOUT, one_waits).await.unwrap();
     wait_for_leader_to_receive_queue(&cluster.clients[0]).await;
     cluster.upstream.release(1);
     cluster.upstream.wait_arrived(2).await;
-    assert_eq!(crate::rig::served(&cluster.upstream)[1], "0");
+    assert_eq!(crate::rig::upstream_prompts(&cluster.upstream)[1], "0");
     cluster.upstream.open();
-    assert!(replies(lows.into_iter().chain([held, urgent]).collect()).await.iter().all(|reply| reply.status == 200));
+    assert!(
+        join_replies(lows.into_iter().chain([held, urgent]).collect()).await.iter().all(|reply| reply.status == 200)
+    );
 }
 
 #[tokio::test]
@@ -281,7 +285,7 @@ async fn writes_at_any_node_reach_the_leader_and_apply_everywhere() {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             };
-            tokio::time::timeout(PATIENCE, same).await.expect("every node learns the limit");
+            tokio::time::timeout(TEST_TIMEOUT, same).await.expect("every node learns the limit");
         }
     }
     let leader = cluster.leader().await.unwrap();
@@ -297,7 +301,11 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
     let ten = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(10));
     let cluster = ten.set("scheduling.priority_levels", 10).script(Reply::tokens(1).held()).start().await.unwrap();
     let at = |node: usize, priority: u8, text: &str| {
-        begin(&cluster.clients[node], sized("m", text, 50), &[("x-tokligence-priority", priority.to_string())])
+        spawn_chat(
+            &cluster.clients[node],
+            sized_body("m", text, 50),
+            &[("x-tokligence-priority", priority.to_string())],
+        )
     };
     let mut pending: Vec<_> = (0..10).map(|item| at(item % 3, 9, "holds")).collect();
     cluster.upstream.wait_in_flight(10).await;
@@ -305,19 +313,19 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
     pending.extend([0, 1, 2, 0, 1, 2].map(low));
     for node in 0..3 {
         let two = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 2.0;
-        cluster.clients[node].metrics_until(PATIENCE, two).await.unwrap();
+        cluster.clients[node].metrics_until(TEST_TIMEOUT, two).await.unwrap();
     }
     for node in 0..3 {
         pending.push(at(node, 1, &format!("high {node}")));
         let three = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 3.0;
-        cluster.clients[node].metrics_until(PATIENCE, three).await.unwrap();
+        cluster.clients[node].metrics_until(TEST_TIMEOUT, three).await.unwrap();
         wait_for_leader_to_receive_queue(&cluster.clients[node]).await;
         cluster.upstream.release(1);
         cluster.upstream.wait_arrived(11 + node as u64).await;
-        assert_eq!(crate::rig::served(&cluster.upstream)[10 + node], format!("high {node}"));
+        assert_eq!(crate::rig::upstream_prompts(&cluster.upstream)[10 + node], format!("high {node}"));
     }
     cluster.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 10);
 }
 
@@ -336,7 +344,7 @@ async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
         async move {
             while clock::elapsed_since(started) < Duration::from_secs(8) {
                 let headers = [("x-tokligence-timeout-ms", "2000")];
-                client.chat_with(&sized("m", "x", 100), &headers).await.unwrap();
+                client.chat_with(&sized_body("m", "x", 100), &headers).await.unwrap();
             }
         }
     });
@@ -356,7 +364,7 @@ pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> 
             let client = clients[at % 3].clone();
             async move {
                 for _ in 0..each {
-                    assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+                    assert_eq!(client.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
                 }
             }
         });
@@ -382,14 +390,14 @@ pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> 
 }
 
 /// Returns a builder for three nodes with a model that never runs out of capacity.
-pub(crate) fn plenty() -> ClusterBuilder {
+pub(crate) fn ample_cluster_builder() -> ClusterBuilder {
     let limits = |pool: support::Pool| pool.tokens_per_sec(1_000_000).rps(5_000).concurrent(500);
     ClusterBuilder::new(GATEWAYD, 3).pool("m", limits)
 }
 
 #[tokio::test]
 async fn nodes_admit_from_memory_while_capacity_is_plentiful() {
-    let cluster = plenty().start().await.unwrap();
+    let cluster = ample_cluster_builder().start().await.unwrap();
     let (local, all, _) = admissions(&cluster, &cluster.clients).await;
     report(&format!("{local} of {all} admissions were local"));
     assert!(local >= 0.95 * all, "{local} of {all}");
@@ -401,7 +409,7 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_nodes() {
     let key = cluster.clients[0].create_key(&json!({"name": "short-lived"})).await.unwrap();
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
     for client in &clients {
-        assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
     }
     let (status, keys) = cluster.clients[1].admin(Method::GET, "/keys", None).await.unwrap();
     assert_eq!(status, 200);
@@ -411,7 +419,7 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_nodes() {
     assert!(status < 300, "{body}");
     let revoked = clock::boot_us();
     for client in &clients {
-        while client.chat(&sized("m", "x", 60)).await.unwrap().status != 401 {
+        while client.chat(&sized_body("m", "x", 60)).await.unwrap().status != 401 {
             assert!(clock::elapsed_since(revoked) < Duration::from_secs(2));
         }
     }

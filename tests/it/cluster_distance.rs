@@ -2,7 +2,7 @@
 
 mod benchmark;
 
-use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, join_replies, report, sized_body, spawn_chat};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use support::{Cluster, ClusterBuilder, Distance, GatewayClient, Reply, TestCa, c
 
 const REGIONS: Distance = Distance::ms(150).jitter_ms(5);
 
-fn three_nodes() -> ClusterBuilder {
+fn cluster_builder() -> ClusterBuilder {
     ClusterBuilder::new(GATEWAYD, 3).mutual_tls(TestCa::new().unwrap())
 }
 
@@ -25,14 +25,14 @@ async fn clients_that_need_the_leader(cluster: &Cluster) -> Vec<GatewayClient> {
     clients_with(cluster, json!({"name": "counted", "requests_per_day": 1_000_000})).await
 }
 
-async fn status(client: &GatewayClient) -> Value {
+async fn cluster_status(client: &GatewayClient) -> Value {
     client.admin(Method::GET, "/cluster", None).await.unwrap().1
 }
 
 /// Waits until a node has measured at least this round trip to some other node.
-async fn has_measured(client: &GatewayClient, round_trip_ms: u64) {
+async fn wait_for_round_trip(client: &GatewayClient, round_trip_ms: u64) {
     let is_far = |node: &Value| node["round_trip_ms"].as_u64() >= Some(round_trip_ms);
-    crate::rig::until(async || status(client).await["nodes"].as_array().unwrap().iter().any(is_far)).await;
+    crate::rig::wait_until(async || cluster_status(client).await["nodes"].as_array().unwrap().iter().any(is_far)).await;
 }
 
 /// Kills the leader and returns the time until both other nodes have served a request that needs a leader.
@@ -41,8 +41,8 @@ async fn fail_over(cluster: &mut Cluster, clients: &[GatewayClient]) -> Duration
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed_us = clock::boot_us();
     let others = (1..=3).filter(|&node| node != leader);
-    let pending = others.map(|node| begin(&clients[node - 1], sized("m", "x", 60), &[])).collect();
-    for reply in tokio::time::timeout(PATIENCE, replies(pending)).await.unwrap() {
+    let pending = others.map(|node| spawn_chat(&clients[node - 1], sized_body("m", "x", 60), &[])).collect();
+    for reply in tokio::time::timeout(TEST_TIMEOUT, join_replies(pending)).await.unwrap() {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
     clock::elapsed_since(killed_us)
@@ -50,14 +50,14 @@ async fn fail_over(cluster: &mut Cluster, clients: &[GatewayClient]) -> Duration
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_regions_form_a_cluster_keep_their_leader_and_replace_it() {
-    let mut cluster = three_nodes().distance(REGIONS).pool("m", |pool| pool).start().await.unwrap();
+    let mut cluster = cluster_builder().distance(REGIONS).pool("m", |pool| pool).start().await.unwrap();
     let clients = clients_that_need_the_leader(&cluster).await;
-    let term = status(&clients[0]).await["term"].clone();
+    let term = cluster_status(&clients[0]).await["term"].clone();
     // An idle log leaves only heartbeats to keep the leader, for longer than an election timeout.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let pending = clients.iter().map(|client| begin(client, sized("m", "x", 60), &[])).collect();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    let before = status(&clients[0]).await;
+    let pending = clients.iter().map(|client| spawn_chat(client, sized_body("m", "x", 60), &[])).collect();
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
+    let before = cluster_status(&clients[0]).await;
     assert_eq!(before["term"], term);
     assert!(before["nodes"].as_array().unwrap().iter().all(|node| node["alive"] == true), "{before}");
     report(&format!("failover at 150 ms took {:?}", fail_over(&mut cluster, &clients).await));
@@ -65,24 +65,24 @@ async fn three_regions_form_a_cluster_keep_their_leader_and_replace_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_far_node_votes_when_the_leader_dies() {
-    let mut cluster = three_nodes().node_distance(3, REGIONS).pool("m", |pool| pool).start().await.unwrap();
+    let mut cluster = cluster_builder().node_distance(3, REGIONS).pool("m", |pool| pool).start().await.unwrap();
     let clients = clients_that_need_the_leader(&cluster).await;
     report(&format!("failover with one far node took {:?}", fail_over(&mut cluster, &clients).await));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_the_setting_for_a_node_that_is_too_far_away() {
-    let cluster = three_nodes().pool("m", |pool| pool).start().await.unwrap();
+    let cluster = cluster_builder().pool("m", |pool| pool).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     cluster.set_node_distance(leader % 3 + 1, Distance::ms(210));
-    let finding = crate::doctor::says_first(&cluster.nodes[leader - 1], "nodes_far_apart").await;
+    let finding = crate::doctor::wait_for_first_issue(&cluster.nodes[leader - 1], "nodes_far_apart").await;
     assert!(finding["next"].as_str().unwrap().contains("cluster.election_ms_min = 750"), "{finding}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
     // The far node's reports are overtaken by the next request at either other node.
-    let cluster = three_nodes().distance(Distance::ms(10)).node_distance(3, Distance::ms(60).jitter_ms(5));
+    let cluster = cluster_builder().distance(Distance::ms(10)).node_distance(3, Distance::ms(60).jitter_ms(5));
     let cluster = cluster.pool("m", |pool| pool.concurrent(100)).start().await.unwrap();
     for (path, body) in [
         ("/teams", json!({"name": "core", "concurrency": 1})),
@@ -103,7 +103,7 @@ async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
     let sequential = async |clients: &Vec<GatewayClient>| {
         for (number, node) in [3, 1, 3, 2, 1, 2, 3, 1, 3, 2, 3, 1].into_iter().enumerate() {
             let client = &clients[node - 1];
-            let body = sized("m", "x", 60);
+            let body = sized_body("m", "x", 60);
             let status = match number < 6 {
                 true => client.chat(&body).await.unwrap().status,
                 false => client.chat_stream(&body).await.unwrap().status,
@@ -114,12 +114,12 @@ async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
     futures_util::future::join_all(callers.iter().map(sequential)).await;
 
     cluster.upstream.set(Reply::tokens(1).held());
-    let running = callers.iter().map(|clients| begin(&clients[2], sized("m", "x", 60), &[])).collect();
+    let running = callers.iter().map(|clients| spawn_chat(&clients[2], sized_body("m", "x", 60), &[])).collect();
     cluster.upstream.wait_in_flight(3).await;
-    let excess = callers.iter().flatten().map(|client| begin(client, sized("m", "x", 60), &[])).collect();
-    assert!(replies(excess).await.iter().all(|reply| reply.status == 429));
+    let excess = callers.iter().flatten().map(|client| spawn_chat(client, sized_body("m", "x", 60), &[])).collect();
+    assert!(join_replies(excess).await.iter().all(|reply| reply.status == 429));
     cluster.upstream.open();
-    assert!(replies(running).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(running).await.iter().all(|reply| reply.status == 200));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,16 +128,17 @@ async fn a_request_gets_the_capacity_of_its_model_and_its_target_from_a_distant_
     upstream.set(Reply::tokens(1).head_delay(Duration::from_millis(50)));
     let target = json!({"name": "only", "base_url": upstream.base_url(), "max_concurrent": 1});
     let targets = vec![toml::Value::try_from(target).unwrap()];
-    let cluster = three_nodes().distance(Distance::ms(50)).pool("m", |pool| pool.concurrent(1));
+    let cluster = cluster_builder().distance(Distance::ms(50)).pool("m", |pool| pool.concurrent(1));
     let cluster = cluster.set("provider.local.m.targets", targets).start().await.unwrap();
     // The leader decides on both limits, because no node gets a slice of a single permit.
     let clients = clients_that_need_the_leader(&cluster).await;
     for client in &clients {
-        has_measured(client, 50).await;
+        wait_for_round_trip(client, 50).await;
     }
     let timeout = [("x-tokligence-timeout-ms", "15000".to_owned())];
-    let pending = clients.iter().chain(&clients).map(|client| begin(client, sized("m", "x", 60), &timeout)).collect();
-    for reply in replies(pending).await {
+    let pending =
+        clients.iter().chain(&clients).map(|client| spawn_chat(client, sized_body("m", "x", 60), &timeout)).collect();
+    for reply in join_replies(pending).await {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
     assert_eq!((upstream.stats().requests, upstream.stats().peak_in_flight), (6, 1));

@@ -1,6 +1,6 @@
 //! Runs the `gateway` command against real nodes, and captures its exit code and output.
 
-use crate::rig::PATIENCE;
+use crate::rig::TEST_TIMEOUT;
 use serde_json::Value;
 use std::process::{Output, Stdio};
 use support::GatewayProcess;
@@ -16,7 +16,7 @@ pub(crate) fn command(args: &[&str]) -> tokio::process::Command {
 
 /// Runs `gateway` to completion.
 pub(crate) async fn run(args: &[&str]) -> Output {
-    tokio::time::timeout(PATIENCE * 2, command(args).output()).await.unwrap().unwrap()
+    tokio::time::timeout(TEST_TIMEOUT * 2, command(args).output()).await.unwrap().unwrap()
 }
 
 /// Runs `gateway` against a node, using the node's admin key.
@@ -27,13 +27,13 @@ pub(crate) async fn gateway(node: &GatewayProcess, args: &[&str]) -> Output {
 }
 
 /// Runs `gateway` against a node with `--output json`, asserts that it succeeds, and returns the parsed output.
-pub(crate) async fn done(node: &GatewayProcess, args: &[&str]) -> Value {
+pub(crate) async fn cli_json(node: &GatewayProcess, args: &[&str]) -> Value {
     let output = gateway(node, &[args, &["--output", "json"]].concat()).await;
-    assert_eq!(output.status.code(), Some(0), "{args:?}: {}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{args:?}: {}", output_text(&output));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
 /// Returns the command's standard output followed by its standard error.
-pub(crate) fn said(output: &Output) -> String {
+pub(crate) fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }

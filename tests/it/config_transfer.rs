@@ -1,7 +1,7 @@
 //! Imported and exported configuration sends prompts only where the source did.
 
-use crate::command::{command, done, gateway, said};
-use crate::rig::{PATIENCE, app};
+use crate::command::{cli_json, command, gateway, output_text};
+use crate::rig::{TEST_TIMEOUT, app};
 use serde_json::{Value, json};
 use std::process::Output;
 use support::TestApp;
@@ -15,14 +15,14 @@ async fn plan(app: &TestApp, yaml: &str, variables: &[(&str, &str)]) -> Output {
     import
         .env("TOKLIGENCE_ENDPOINT", app.gateway.base_url())
         .env("TOKLIGENCE_ADMIN_KEY", app.gateway.admin_key().unwrap());
-    tokio::time::timeout(PATIENCE, import.output()).await.unwrap().unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, import.output()).await.unwrap().unwrap()
 }
 
 /// Returns the planned settings of the model `m`, or else the reason that it is not imported.
 async fn planned(app: &TestApp, params: &str, rest: &str, variables: &[(&str, &str)]) -> Result<Value, String> {
     let yaml = format!("{rest}\nmodel_list:\n  - model_name: m\n    litellm_params: {{ {params} }}\n");
     let output = plan(app, &yaml, variables).await;
-    assert!(output.status.success(), "{yaml}: {}", said(&output));
+    assert!(output.status.success(), "{yaml}: {}", output_text(&output));
     let plan: Value = serde_json::from_slice(&output.stdout).unwrap();
     let change = plan["models"]["changes"].get(0).map(|change| change["after"].clone());
     change.ok_or_else(|| plan["verdicts"].to_string())
@@ -30,46 +30,54 @@ async fn planned(app: &TestApp, params: &str, rest: &str, variables: &[(&str, &s
 
 #[tokio::test]
 async fn the_litellm_importer_uses_the_source_url_or_skips_the_model() {
-    const OWN: &str = "http://own.test/v1";
+    const CUSTOM_URL: &str = "http://own.test/v1";
     let app = app().start().await.unwrap();
     let anchors = "a: &a { api_base: 'http://own.test/v1', rpm: 1 }\nb: &b { <<: *a, tpm: 6000 }\nc: &c { api_base: 'http://c.test' }";
     let merged = planned(&app, "rpm: 60, <<: [*b, *c], model: openai/llama", anchors, &[]).await.unwrap();
-    assert_eq!(json!([merged["base_url"], merged["max_rpm"], merged["max_tokens_per_min"]]), json!([OWN, 60, 6000]));
+    assert_eq!(
+        json!([merged["base_url"], merged["max_rpm"], merged["max_tokens_per_min"]]),
+        json!([CUSTOM_URL, 60, 6000])
+    );
     let invalid = plan(&app, "model_list: [{ <<: 1 }]", &[]).await;
-    assert!(!invalid.status.success() && said(&invalid).contains("`<<`"), "{}", said(&invalid));
+    assert!(!invalid.status.success() && output_text(&invalid).contains("`<<`"), "{}", output_text(&invalid));
 
     let other = "http://other.test/v1";
     let credential = "credential_list: [{ credential_name: c, credential_values: { api_base: 'http://own.test/v1' } }]";
     for (params, rest, variables, expected) in [
         ("model: gpt-4.1", "", &[][..], "https://api.openai.com/v1"),
         ("model: groq/llama", "", &[("OPENAI_API_BASE", other)], "https://api.groq.com/openai/v1"),
-        ("model: openai/llama", "", &[("OPENAI_API_BASE", OWN)], OWN),
-        ("model: gpt-4.1", "", &[("OPENAI_API_BASE", other), ("OPENAI_BASE_URL", OWN)], OWN),
-        ("model: openai/llama, api_base: 'http://own.test/v1'", "", &[("OPENAI_API_BASE", other)], OWN),
+        ("model: openai/llama", "", &[("OPENAI_API_BASE", CUSTOM_URL)], CUSTOM_URL),
+        ("model: gpt-4.1", "", &[("OPENAI_API_BASE", other), ("OPENAI_BASE_URL", CUSTOM_URL)], CUSTOM_URL),
+        ("model: openai/llama, api_base: 'http://own.test/v1'", "", &[("OPENAI_API_BASE", other)], CUSTOM_URL),
         (
             "model: groq/llama",
             "environment_variables: { GROQ_API_BASE: 'http://own.test/v1' }",
             &[("GROQ_API_BASE", other)],
-            OWN,
+            CUSTOM_URL,
         ),
-        ("model: openai/llama", "litellm_settings: { api_base: 'http://own.test/v1' }", &[], OWN),
+        ("model: openai/llama", "litellm_settings: { api_base: 'http://own.test/v1' }", &[], CUSTOM_URL),
         (
             "model: openai/llama",
             "router_settings: { default_litellm_params: { api_base: 'http://own.test/v1' } }",
             &[],
-            OWN,
+            CUSTOM_URL,
         ),
-        ("model: openai/llama, litellm_credential_name: c", credential, &[], OWN),
-        ("model: openai/gpt-oss, custom_llm_provider: hosted_vllm", "", &[("HOSTED_VLLM_API_BASE", OWN)], OWN),
-        ("model: openai/gpt-4.1, use_litellm_proxy: true", "", &[("LITELLM_PROXY_API_BASE", OWN)], OWN),
-        ("model: ollama/llama", "", &[("OLLAMA_API_BASE", "http://own.test")], OWN),
+        ("model: openai/llama, litellm_credential_name: c", credential, &[], CUSTOM_URL),
+        (
+            "model: openai/gpt-oss, custom_llm_provider: hosted_vllm",
+            "",
+            &[("HOSTED_VLLM_API_BASE", CUSTOM_URL)],
+            CUSTOM_URL,
+        ),
+        ("model: openai/gpt-4.1, use_litellm_proxy: true", "", &[("LITELLM_PROXY_API_BASE", CUSTOM_URL)], CUSTOM_URL),
+        ("model: ollama/llama", "", &[("OLLAMA_API_BASE", "http://own.test")], CUSTOM_URL),
         (
             "model: anthropic/claude",
             "",
             &[("ANTHROPIC_BASE_URL", "http://own.test/relay/")],
             "http://own.test/relay/v1",
         ),
-        ("model: claude-x, api_base: 'http://own.test/v1/messages'", "", &[], OWN),
+        ("model: claude-x, api_base: 'http://own.test/v1/messages'", "", &[], CUSTOM_URL),
     ] {
         assert_eq!(planned(&app, params, rest, variables).await.unwrap()["base_url"], expected, "{params} {rest}");
     }
@@ -95,17 +103,17 @@ async fn team_access_settings_pass_through_export_diff_and_apply() {
     let node = &app.gateway;
     let path = node.data_dir().with_extension("export");
     let file = path.to_str().unwrap();
-    let export = async || said(&gateway(node, &["config", "export"]).await);
+    let export = async || output_text(&gateway(node, &["config", "export"]).await);
     // Applies a file, and returns the exit code of the preceding diff and the team's settings.
     let apply = async |text: &str| {
         std::fs::write(&path, text).unwrap();
         let differs = gateway(node, &["config", "diff", file]).await.status.code().unwrap();
-        done(node, &["config", "apply", file]).await;
-        let team = done(node, &["team", "show", "legal"]).await;
+        cli_json(node, &["config", "apply", file]).await;
+        let team = cli_json(node, &["team", "show", "legal"]).await;
         (differs, json!(SETTINGS.map(|name| &team[name])))
     };
-    done(node, &["profile", "set", "small", "--rpm", "60"]).await;
-    done(node, &["team", "create", "--name", "legal", "--rps", "5"]).await;
+    cli_json(node, &["profile", "set", "small", "--rpm", "60"]).await;
+    cli_json(node, &["team", "create", "--name", "legal", "--rps", "5"]).await;
     let unrestricted = export().await;
     let settings = json!({
         "regions": ["eu"], "member_models": ["m"], "member_priority": 0, "member_profile": "small", "member_keys": 3, "tag": "law",
@@ -123,5 +131,5 @@ async fn team_access_settings_pass_through_export_diff_and_apply() {
     let status = async || member.chat(&support::client::chat_body("m", "x", 5)).await.unwrap().status;
     assert_eq!(status().await, 200);
     assert_eq!(apply(&restricted).await, (3, set));
-    crate::rig::until(async || status().await == 403).await;
+    crate::rig::wait_until(async || status().await == 403).await;
 }

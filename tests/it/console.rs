@@ -1,7 +1,7 @@
 //! Tests the console: access control, how pages display user input, and the main task of each page in a real browser.
 
 use crate::browser::Browser;
-use crate::rig::{GATEWAYD, app, client_with, sized, until, usage_rows};
+use crate::rig::{GATEWAYD, app, client_with, sized_body, usage_rows, wait_until};
 use reqwest::header::{COOKIE, LOCATION, SET_COOKIE};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Response};
@@ -13,13 +13,13 @@ use support::{ClusterBuilder, GatewayProcess, PostgresServer, TestApp};
 const MARKUP: &str = "<img src=x onerror=document.title='run'>&\"'";
 const NAME: &str = "Tom & 'Jerry' (R&D)";
 
-pub(crate) struct Visitor {
+pub(crate) struct ConsoleClient {
     client: Client,
     base_url: String,
     cookie: String,
 }
 
-impl Visitor {
+impl ConsoleClient {
     async fn new(node: &GatewayProcess, key: &str) -> (u16, Self) {
         let client = Client::builder().redirect(Policy::none()).build().unwrap();
         let visitor = Self { client, base_url: node.base_url(), cookie: String::new() };
@@ -48,21 +48,21 @@ impl Visitor {
     }
 }
 
-pub(crate) async fn signed_in(app: &TestApp) -> Visitor {
-    Visitor::new(&app.gateway, &app.gateway.admin_key().unwrap()).await.1
+pub(crate) async fn signed_in(app: &TestApp) -> ConsoleClient {
+    ConsoleClient::new(&app.gateway, &app.gateway.admin_key().unwrap()).await.1
 }
 
 #[tokio::test]
 async fn only_admins_can_access_the_console() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for key in ["", "wrong"] {
-        let (status, visitor) = Visitor::new(&app.gateway, key).await;
+        let (status, visitor) = ConsoleClient::new(&app.gateway, key).await;
         assert!([401, 403].contains(&status) && visitor.cookie.is_empty(), "{key}: {status}");
         let (status, page) = visitor.get("/console/people").await;
         assert!(status == 401 && page.contains("Sign in") && !page.contains("New key"), "{page}");
     }
     // Any other key shows only what that key is allowed to see.
-    let (_, person) = Visitor::new(&app.gateway, app.client.key()).await;
+    let (_, person) = ConsoleClient::new(&app.gateway, app.client.key()).await;
     assert!(person.get("/console/me").await.1.contains("Available models"));
     assert!(!person.get("/console/people").await.1.contains("tok_"));
     assert_eq!(
@@ -90,7 +90,7 @@ async fn only_admins_can_access_the_console() {
         let shown = admin.get(&format!("/console{page}")).await.1;
         assert!(shown.contains(expected), "{page}: {shown}");
     }
-    let usage = Visitor::new(&app.gateway, limited.key()).await.1.get("/console/me").await.1;
+    let usage = ConsoleClient::new(&app.gateway, limited.key()).await.1.get("/console/me").await.1;
     assert!(usage.contains("<h1>My usage</h1>") && usage.contains("Rate limits: 30 RPM"), "{usage}");
     // Without a user, the page does not start with a stray period, whether or not the key has a team.
     assert!(usage.contains("<p class=\"quiet\">Your requests are charged to team <strong>search</strong>."), "{usage}");
@@ -104,9 +104,9 @@ async fn user_input_is_escaped_on_every_page() {
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": NAME }))).await.unwrap();
     let fields = json!({ "name": NAME, "team": NAME, "requests_per_day": 1, "tag": MARKUP });
     let client = client_with(&app, fields).await;
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
-    assert_eq!(client.chat(&sized(MARKUP, "x", 50)).await.unwrap().status, 404);
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
+    assert_eq!(client.chat(&sized_body(MARKUP, "x", 50)).await.unwrap().status, 404);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
     let find = "?find=%3Cimg%20src%3Dx%3E";
@@ -133,7 +133,7 @@ async fn pages_render_without_the_database() {
     let url = server.create("console").unwrap();
     let app = app().pool("m", |pool| pool).set("identity.database_url", url).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "batch", "requests_per_day": 1 })).await;
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     usage_rows(&app.client, 1).await;
     let admin = signed_in(&app).await;
     let pages = ["/people", "/money", "/requests", "/changes"];
@@ -141,7 +141,7 @@ async fn pages_render_without_the_database() {
         assert!(!admin.get(&format!("/console{page}")).await.1.contains("class=\"trouble\""), "{page}");
     }
     server.kill().unwrap();
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
     for page in pages {
         let (status, shown) = admin.get(&format!("/console{page}")).await;
         assert!(status == 200 && shown.contains("Showing data from 20"), "{page}: {shown}");
@@ -164,59 +164,59 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.press("Sign in").await;
 
     // Users and keys: a validation error appears next to the input, and the key is shown only once.
-    browser.read("New key").await;
+    browser.wait_for_text("New key").await;
     browser.fill("Name", NAME).await;
     browser.fill("Tokens per day", "2,5").await;
     browser.press("Create key").await;
-    browser.read("`2,5` is not a whole number").await;
+    browser.wait_for_text("`2,5` is not a whole number").await;
     browser.fill("Tokens per day", "200 000").await;
     browser.press("Create key").await;
-    let page = browser.read("It will not be shown again").await;
+    let page = browser.wait_for_text("It will not be shown again").await;
     let key = page.split_whitespace().find(|word| word.starts_with("tok_")).unwrap().to_owned();
     let client = app.client.with_key(&key);
-    let response = client.chat(&sized("m", "x", 50)).await.unwrap();
+    let response = client.chat(&sized_body("m", "x", 50)).await.unwrap();
     assert_eq!(response.status, 200);
     usage_rows(&app.client, 1).await;
     browser.press("Done").await;
-    browser.read("left of 200").await;
+    browser.wait_for_text("left of 200").await;
     // Changing a limit requires confirmation, and previews the effect that the limit would have had.
     browser.fill("tokens per day", "1").await;
     browser.press("Save limit").await;
-    browser.read("Out of 1 recorded request, this change would have rejected 1 more request").await;
+    browser.wait_for_text("Out of 1 recorded request, this change would have rejected 1 more request").await;
     browser.press("Confirm").await;
-    browser.read("0 left of 1").await;
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
+    browser.wait_for_text("0 left of 1").await;
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
 
     // Overview: rejections appear automatically.
     browser.open(&console).await;
-    browser.read("Budgets and quotas near their limit").await;
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
-    browser.read("rejected in the last five minutes:").await;
+    browser.wait_for_text("Budgets and quotas near their limit").await;
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429);
+    browser.wait_for_text("rejected in the last five minutes:").await;
 
     // Models: add a model, test it, and undo the change.
     browser.open(&format!("{console}/models")).await;
     browser.fill("Name", "second").await;
     browser.fill("Base URL", &app.upstream.base_url()).await;
     browser.press("Test and add").await;
-    browser.read("plain request succeeded").await;
-    assert_eq!(app.client.chat(&sized("second", "x", 50)).await.unwrap().status, 200);
+    browser.wait_for_text("plain request succeeded").await;
+    assert_eq!(app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status, 200);
     browser.open(&format!("{console}/changes")).await;
-    browser.read("second added").await;
+    browser.wait_for_text("second added").await;
     browser.press("Roll back").await;
-    browser.read("second removed").await;
-    until(async || app.client.chat(&sized("second", "x", 50)).await.unwrap().status == 404).await;
+    browser.wait_for_text("second removed").await;
+    wait_until(async || app.client.chat(&sized_body("second", "x", 50)).await.unwrap().status == 404).await;
 
     // Spend: a month expands into days. Requests: look up a request by ID. Both run over a slow network.
-    browser.slow(300, 20_000).await;
+    browser.throttle(300, 20_000).await;
     browser.open(&format!("{console}/money")).await;
     browser.run("document.querySelector('td a').click()").await;
-    browser.read("From\nTo").await;
-    until(async || browser.url().await.contains("by=day&from=")).await;
+    browser.wait_for_text("From\nTo").await;
+    wait_until(async || browser.url().await.contains("by=day&from=")).await;
     browser.open(&format!("{console}/requests")).await;
     browser.fill("Request ID", response.header("x-request-id")).await;
     browser.press("Search").await;
-    browser.read("Upstream requests").await;
-    browser.slow(0, 10_000_000).await;
+    browser.wait_for_text("Upstream requests").await;
+    browser.throttle(0, 10_000_000).await;
 
     // Playground.
     browser.open(&format!("{console}/playground")).await;
@@ -224,14 +224,16 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.fill("Prompt", "it's me").await;
     assert!(browser.text().await.contains("it'\\''s me"));
     browser.press("Send").await;
-    until(async || browser.run("return document.getElementById('answer').textContent.length").await.as_u64() > Some(0))
-        .await;
+    wait_until(async || {
+        browser.run("return document.getElementById('answer').textContent.length").await.as_u64() > Some(0)
+    })
+    .await;
 
     // The page reports that its node is down, and keeps showing its last content.
     browser.open(&console).await;
-    browser.read("Budgets and quotas near their limit").await;
+    browser.wait_for_text("Budgets and quotas near their limit").await;
     app.gateway.kill9().await.unwrap();
-    browser.read("This node is not responding").await;
+    browser.wait_for_text("This node is not responding").await;
     assert!(browser.text().await.contains("Budgets and quotas near their limit"));
     assert_ne!(browser.run("return document.title").await, "run");
     browser.close().await;
@@ -252,22 +254,22 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     let client = client_with(&app, json!({ "name": "app", "budget_usd": 200 })).await;
     admin(Method::POST, "/quotas/key:app/adjust", json!({ "quota": "budget_nano_usd", "delta": 200_000_000_000_u64 }))
         .await;
-    let reply = client.chat(&sized("m", "x", 50)).await.unwrap();
+    let reply = client.chat(&sized_body("m", "x", 50)).await.unwrap();
     assert_eq!(reply.status, 429);
     let console = format!("{}/console", app.gateway.base_url());
     browser.open(&console).await;
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
-    browser.read("Add $50.00 until Monday").await;
+    browser.wait_for_text("Add $50.00 until Monday").await;
     browser.press("Add $50.00 until Monday").await;
-    until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 200).await;
+    wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 200).await;
 
     admin(Method::PUT, "/prices/m", price(9_000_000)).await;
     browser.open(&format!("{console}/changes")).await;
-    let changes = browser.read("Undo").await;
+    let changes = browser.wait_for_text("Undo").await;
     assert!(changes.contains("extra give app") && changes.contains("input $9.00 per million"), "{changes}");
     browser.press("Undo").await;
-    until(async || {
+    wait_until(async || {
         !admin(Method::GET, "/prices", Value::Null).await["prices"]
             .as_array()
             .unwrap()
@@ -280,10 +282,10 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     browser.close().await;
 }
 
-/// Also checks a phone-sized window and dark mode. Set `PICTURES` to a directory to save screenshots.
+/// Also checks a phone-sized window and dark mode. Set `SCREENSHOTS` to a directory to save screenshots.
 #[tokio::test]
 async fn every_page_fits_its_window() {
-    let folder = std::env::var_os("PICTURES").map(std::path::PathBuf::from);
+    let folder = std::env::var_os("SCREENSHOTS").map(std::path::PathBuf::from);
     let app = app().pool("gpt-5", |pool| pool.concurrent(8)).pool("claude-opus", |pool| pool).start().await.unwrap();
     let price = json!({ "input_nano_usd_per_1k": 1_250_000, "output_nano_usd_per_1k": 10_000_000 });
     for model in ["gpt-5", "claude-opus"] {
@@ -294,7 +296,7 @@ async fn every_page_fits_its_window() {
         let client =
             client_with(&app, json!({ "name": format!("{team}-prod"), "team": team, "requests_per_day": limit })).await;
         for call in 0..calls {
-            client.chat(&sized(["gpt-5", "claude-opus"][call % 2], "x", 900)).await.unwrap();
+            client.chat(&sized_body(["gpt-5", "claude-opus"][call % 2], "x", 900)).await.unwrap();
         }
     }
     usage_rows(&app.client, 66).await;
@@ -306,7 +308,7 @@ async fn every_page_fits_its_window() {
         browser.open(&console).await;
         browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
         browser.press("Sign in").await;
-        browser.read("Budgets and quotas near their limit").await;
+        browser.wait_for_text("Budgets and quotas near their limit").await;
         for (page, name) in [
             ("", "now"),
             ("people", "people"),
@@ -324,7 +326,7 @@ async fn every_page_fits_its_window() {
             ("playground", "playground"),
         ] {
             for (width, suffix) in [(1200, ""), (420, "-phone")] {
-                browser.size(width, 900).await;
+                browser.resize(width, 900).await;
                 browser.open(&format!("{console}/{page}")).await;
                 let wider = browser.run("return document.documentElement.scrollWidth - window.innerWidth").await;
                 assert!(wider.as_i64().unwrap() <= 0, "{name} is {wider} pixels wider than a window of {width}");
@@ -333,7 +335,7 @@ async fn every_page_fits_its_window() {
                 let Some(folder) = &folder else { continue };
                 let theme = if is_dark { "-dark" } else { "" };
                 std::fs::create_dir_all(folder).unwrap();
-                std::fs::write(folder.join(format!("{name}{suffix}{theme}.png")), browser.picture().await).unwrap();
+                std::fs::write(folder.join(format!("{name}{suffix}{theme}.png")), browser.screenshot().await).unwrap();
             }
         }
         browser.close().await;
@@ -345,7 +347,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let admin = &cluster.clients[0];
     let key = admin.create_key(&json!({ "name": "search-prod", "requests_per_day": 5 })).await.unwrap();
-    let (_, first) = Visitor::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
+    let (_, first) = ConsoleClient::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
     let path = "/keys/search-prod";
     let limit = async || admin.admin(Method::GET, path, None).await.unwrap().1["requests_per_day"].clone();
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
@@ -394,12 +396,12 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     // A rejection on one node is visible on every other node.
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
     let client = cluster.clients[2].with_key(&key);
-    until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 429).await;
+    wait_until(async || client.chat(&sized_body("m", "x", 50)).await.unwrap().status == 429).await;
     let seen = first.get("/console/requests").await.1;
     assert!(seen.contains("You exceeded your current quota"), "{seen}");
 
     // Spend can be broken down by the key that incurred it.
-    until(async || first.get("/console/money?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
+    wait_until(async || first.get("/console/money?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
     let of_key = first.get("/console/money?by=model&key=search%2Dprod").await.1;
     assert!(
         of_key.contains("Filtered by key") && of_key.contains("Clear filter") && of_key.contains(">m</a>"),
@@ -409,7 +411,7 @@ async fn the_console_supports_undo_partial_name_search_and_history() {
     assert!(of_key.contains("by=day&amp;from=20"), "its days begin with the last three months: {of_key}");
 
     // The page shows the ledger's state at a past time.
-    until(async || {
+    wait_until(async || {
         let now: String = store::format::rfc3339(base::clock::wall_us()).chars().take(19).collect();
         let past = first.get(&format!("/console/changes/ledger?at={now}")).await.1;
         past.contains("key search-prod") && past.contains("requests per day")
@@ -432,11 +434,11 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let client = client_with(&app, json!({ "name": NAME, "requests_per_day": 2 })).await;
     let mut last = String::new();
     for _ in 0..3 {
-        client.chat(&sized("m", "x", 50)).await.unwrap().header("x-request-id").clone_into(&mut last);
+        client.chat(&sized_body("m", "x", 50)).await.unwrap().header("x-request-id").clone_into(&mut last);
     }
-    let marked = client.chat(&sized(MARKUP, "x", 50)).await.unwrap();
+    let marked = client.chat(&sized_body(MARKUP, "x", 50)).await.unwrap();
     let admin = signed_in(&app).await;
-    let (_, person) = Visitor::new(&app.gateway, client.key()).await;
+    let (_, person) = ConsoleClient::new(&app.gateway, client.key()).await;
     let page = admin.get(&format!("/console/requests/{}", marked.header("x-request-id"))).await.1;
     assert!(
         page.contains("was rejected with status 404") && page.contains("&lt;img") && !page.contains("<img"),
@@ -456,30 +458,30 @@ async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
         confirmation.contains("Are you sure?") && confirmation.contains("would have served 1 more request"),
         "{confirmation}"
     );
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
     let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
     assert!(page.contains(">Refund<"), "{page}");
     let back = [("_call", "post /damage"), ("limit", &key), ("from", "1h ago")];
     assert_eq!(admin.post("/console/call", &back, "same-origin").await.status(), 303);
-    assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
 async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
-    let (_, first) = Visitor::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
-    let second = Visitor { base_url: cluster.nodes[1].base_url(), ..first };
+    let (_, first) = ConsoleClient::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
+    let second = ConsoleClient { base_url: cluster.nodes[1].base_url(), ..first };
     let changes = async || second.get("/console/changes").await.1;
-    until(async || changes().await.matches(">Drain<").count() == 3).await;
+    wait_until(async || changes().await.matches(">Drain<").count() == 3).await;
     let drain = [("_call", "put /cluster/members/3/drain"), ("_back", "/console/changes")];
     let confirmation = second.post("/console/call", &drain, "same-origin").await;
     assert!(confirmation.status() == 200 && confirmation.text().await.unwrap().contains("Are you sure?"));
     let confirmed = [&drain[..], &[("_sure", "yes")]].concat();
     assert_eq!(second.post("/console/call", &confirmed, "same-origin").await.status(), 303);
-    until(async || changes().await.contains("Undrain")).await;
+    wait_until(async || changes().await.contains("Undrain")).await;
     let back = [("_call", "delete /cluster/members/3/drain"), ("_back", "/console/changes")];
     assert_eq!(second.post("/console/call", &back, "same-origin").await.status(), 303);
-    until(async || !changes().await.contains("Undrain")).await;
+    wait_until(async || !changes().await.contains("Undrain")).await;
 }
 
 #[tokio::test]

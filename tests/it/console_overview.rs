@@ -1,7 +1,9 @@
 //! Tests the console's overview and search in a real browser.
 
 use crate::browser::Browser;
-use crate::rig::{GATEWAYD, app, begin, client_with, replies, sized, until, usage_rows, waiting};
+use crate::rig::{
+    GATEWAYD, app, client_with, join_replies, sized_body, spawn_chat, usage_rows, wait_for_queued, wait_until,
+};
 use reqwest::Method;
 use serde_json::json;
 use support::{ClusterBuilder, GatewayProcess, Reply};
@@ -12,7 +14,7 @@ pub(crate) async fn signed_in(node: &GatewayProcess) -> (Browser, String) {
     browser.open(&console).await;
     browser.fill("Key", &node.admin_key().unwrap()).await;
     browser.press("Sign in").await;
-    browser.read("Budgets and quotas near their limit").await;
+    browser.wait_for_text("Budgets and quotas near their limit").await;
     (browser, console)
 }
 
@@ -23,26 +25,26 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
     let (browser, _) = signed_in(&cluster.nodes[0]).await;
     let admin = &cluster.clients[0];
     let key = admin.create_key(&json!({ "name": "batch" })).await.unwrap();
-    let mut pending = vec![begin(admin, sized("m", "first", 50), &[])];
+    let mut pending = vec![spawn_chat(admin, sized_body("m", "first", 50), &[])];
     cluster.upstream.wait_in_flight(1).await;
     for client in &cluster.clients[1..] {
-        pending.push(begin(&client.with_key(&key), sized("m", "later", 50), &[]));
-        waiting(client, 1).await;
+        pending.push(spawn_chat(&client.with_key(&key), sized_body("m", "later", 50), &[]));
+        wait_for_queued(client, 1).await;
     }
     let activity = async |query: &str| admin.admin(Method::GET, &format!("/activity{query}"), None).await.unwrap().1;
     assert_eq!(activity("").await["waiting"], json!([]));
-    until(async || {
+    wait_until(async || {
         let all = activity("?all_nodes=true").await;
         all["waiting"][0]["key"] == "batch" && all["waiting"][0]["waiting"] == 2 && all["running"][0]["running"] == 1
     })
     .await;
-    browser.read("batch\tm\t2\t").await;
+    browser.wait_for_text("batch\tm\t2\t").await;
     browser.press("m").await;
-    let page = browser.read("Queue time").await;
+    let page = browser.wait_for_text("Queue time").await;
     assert!(page.contains("Limits: 1 concurrent") && page.contains("Healthy"), "{page}");
     cluster.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    browser.read("Last 3 requests: p50").await;
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
+    browser.wait_for_text("Last 3 requests: p50").await;
     browser.close().await;
 }
 
@@ -53,40 +55,43 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     let team = json!({ "name": "search", "requests_per_day": 50 });
     app.client.admin(Method::POST, "/teams", Some(&team)).await.unwrap();
     let key = json!({ "name": "search-prod", "team": "search", "requests_per_day": 4, "tokens_per_day": 900_000 });
-    let response = client_with(&app, key).await.chat(&sized("search-model", "x", 50)).await.unwrap();
+    let response = client_with(&app, key).await.chat(&sized_body("search-model", "x", 50)).await.unwrap();
     usage_rows(&app.client, 1).await;
     let search = async |text: &str| {
         // Press Ctrl+K and then Enter, using WebDriver's key codes.
-        browser.keys("\u{e009}k").await;
-        browser.keys(&format!("{text}\u{e007}")).await;
+        browser.type_text("\u{e009}k").await;
+        browser.type_text(&format!("{text}\u{e007}")).await;
     };
     search("EARCH").await;
-    let page = browser.read("Name\tType\tTeam").await;
+    let page = browser.wait_for_text("Name\tType\tTeam").await;
     for line in ["search-prod\tkey\tsearch", "search\tteam", "search-model\tmodel"] {
         assert!(page.contains(line), "{line}: {page}");
     }
     search(response.header("x-request-id")).await;
-    browser.read("Upstream requests").await;
+    browser.wait_for_text("Upstream requests").await;
     search("<b>none").await;
-    browser.read("has <b>none in its name").await;
+    browser.wait_for_text("has <b>none in its name").await;
 
     for (list, nearest) in [("keys", "1 of 4, requests per day"), ("teams", "1 of 50, requests per day")] {
         browser.open(&format!("{console}/people?show={list}")).await;
-        browser.read(nearest).await;
+        browser.wait_for_text(nearest).await;
     }
     browser.open(&format!("{console}/people/team:search")).await;
     browser.fill("Allowed regions", "eu").await;
     browser.press("Save").await;
-    until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"] == json!(["eu"]))
-        .await;
+    wait_until(async || {
+        app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"] == json!(["eu"])
+    })
+    .await;
     browser.press("Allow all regions").await;
-    until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0].is_null()).await;
-    until(async || !browser.text().await.contains("Allow all regions")).await;
+    wait_until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0].is_null())
+        .await;
+    wait_until(async || !browser.text().await.contains("Allow all regions")).await;
     browser.open(&format!("{console}/money")).await;
     browser.click(".columns a").await;
-    until(async || browser.url().await.contains("by=day&from=")).await;
+    wait_until(async || browser.url().await.contains("by=day&from=")).await;
     browser.click(".columns a").await;
     browser.press("search").await;
-    browser.read("search-prod").await;
+    browser.wait_for_text("search-prod").await;
     browser.close().await;
 }

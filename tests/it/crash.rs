@@ -1,7 +1,7 @@
 //! Tests `kill -9` during requests. Every response that a client received in full is recorded exactly once, limits hold
 //! across the restart, and the node serves again immediately.
 
-use crate::rig::{PATIENCE, app, client_with, idle, prompt_tokens, report, sized};
+use crate::rig::{TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -19,18 +19,18 @@ const RATE: u64 = 20_000;
 const BURST: u64 = 10_000;
 
 /// The IDs of the responses that were received in full, each with a flag for whether it was streamed.
-type Complete = Vec<(String, bool)>;
+type CompletedResponses = Vec<(String, bool)>;
 
 /// Runs one client, which sends requests until none are left and streams every second request. An interrupted request
 /// is not retried.
-async fn client(client: GatewayClient, next: Arc<AtomicU64>, until: u64) -> Complete {
+async fn client(client: GatewayClient, next: Arc<AtomicU64>, until: u64) -> CompletedResponses {
     let mut complete = Vec::new();
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if number >= until {
             return complete;
         }
-        let body = sized("m", &text(number), COST);
+        let body = sized_body("m", &text(number), COST);
         if number.is_multiple_of(2) {
             let Ok(reply) = client.chat(&body).await else { continue };
             assert_eq!(reply.status, 200, "{}", reply.json());
@@ -50,7 +50,7 @@ fn text(number: u64) -> String {
     format!("{number:06}")
 }
 
-async fn load(gateway: &GatewayClient, requests: u64) -> Complete {
+async fn load(gateway: &GatewayClient, requests: u64) -> CompletedResponses {
     let next = Arc::new(AtomicU64::new(0));
     let clients: Vec<_> = (0..CLIENTS).map(|_| tokio::spawn(client(gateway.clone(), next.clone(), requests))).collect();
     let mut complete = Vec::new();
@@ -76,7 +76,7 @@ async fn rows(client: &GatewayClient) -> Vec<Value> {
 }
 
 /// Waits until every complete response has a usage record, and then checks that each has exactly one with status `ok`.
-async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
+async fn assert_usage_recorded(client: &GatewayClient, complete: &CompletedResponses) {
     let find = async {
         loop {
             let rows = rows(client).await;
@@ -99,7 +99,7 @@ async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
             return rows.len();
         }
     };
-    let count = tokio::time::timeout(PATIENCE, find).await.expect("some complete responses have no usage record");
+    let count = tokio::time::timeout(TEST_TIMEOUT, find).await.expect("some complete responses have no usage record");
     report(&format!("{} complete replies among {count} usage rows", complete.len()));
 }
 
@@ -107,7 +107,7 @@ async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
 async fn restart(app: &mut TestApp) -> Duration {
     let started_us = clock::boot_us();
     app.restart().await.unwrap();
-    let first = app.client.chat(&sized("m", "restart", COST)).await.unwrap();
+    let first = app.client.chat(&sized_body("m", "restart", COST)).await.unwrap();
     assert_eq!(first.status, 200, "{}", first.json());
     clock::elapsed_since(started_us)
 }
@@ -134,9 +134,9 @@ async fn after_kill_9_during_500_requests_usage_is_complete_and_limits_hold() {
     let again = load(&app.client, REQUESTS).await;
     assert_eq!(again.len() as u64, REQUESTS);
     complete.extend(again);
-    assert_in_the_books(&app.client, &complete).await;
+    assert_usage_recorded(&app.client, &complete).await;
     assert_limits_held(&app.upstream);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -145,7 +145,7 @@ async fn requests_interrupted_by_kill_9_are_charged_and_release_their_permits() 
     let pending: Vec<_> = (0..4)
         .map(|i| {
             let client = app.client.clone();
-            let body = sized("m", &format!("{i}"), COST);
+            let body = sized_body("m", &format!("{i}"), COST);
             tokio::spawn(async move { client.chat(&body).await })
         })
         .collect();
@@ -164,12 +164,13 @@ async fn requests_interrupted_by_kill_9_are_charged_and_release_their_permits() 
     }
     // All four permits are available again, so four requests run concurrently.
     app.upstream.set(Reply::tokens(1).held_at("second"));
-    let again: Vec<_> =
-        (0..4).map(|i| crate::rig::begin(&app.client, sized("m", &format!("again {i}"), COST), &[])).collect();
+    let again: Vec<_> = (0..4)
+        .map(|i| crate::rig::spawn_chat(&app.client, sized_body("m", &format!("again {i}"), COST), &[]))
+        .collect();
     app.upstream.wait_in_flight(4).await;
     app.upstream.open_at("second");
-    assert!(crate::rig::replies(again).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
+    assert!(crate::rig::join_replies(again).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -179,7 +180,7 @@ async fn reservations_of_a_node_that_lost_its_journal_become_one_usage_record() 
     assert_eq!(load(&app.client, 20).await.len(), 20);
     app.upstream.set(Reply::tokens(1).held());
     let client = app.client.clone();
-    let body = sized("m", "cut", COST);
+    let body = sized_body("m", "cut", COST);
     let cut = tokio::spawn(async move { client.chat(&body).await });
     app.upstream.wait_in_flight(1).await;
     app.gateway.kill9().await.unwrap();
@@ -188,7 +189,7 @@ async fn reservations_of_a_node_that_lost_its_journal_become_one_usage_record() 
     app.upstream.set(Reply::tokens(1));
     // Another crash does not create a second usage record for the request.
     restart(&mut app).await;
-    crate::doctor::says_first(&app.gateway, "journal_lost").await;
+    crate::doctor::wait_for_first_issue(&app.gateway, "journal_lost").await;
     app.gateway.kill9().await.unwrap();
     restart(&mut app).await;
     app.gateway.kill9().await.unwrap();
@@ -207,30 +208,30 @@ async fn a_daily_quota_survives_kill_9() {
     let mut app = app.start().await.unwrap();
     let daily = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
     for _ in 0..9 {
-        assert_eq!(daily.chat(&sized("m", "x", COST)).await.unwrap().status, 200);
+        assert_eq!(daily.chat(&sized_body("m", "x", COST)).await.unwrap().status, 200);
     }
     app.gateway.kill9().await.unwrap();
     app.restart().await.unwrap();
     let daily = app.client.with_key(daily.key());
-    let last = daily.chat(&sized("m", "x", COST)).await.unwrap();
+    let last = daily.chat(&sized_body("m", "x", COST)).await.unwrap();
     assert_eq!((last.status, last.header("x-tokligence-quota-remaining")), (200, "0"), "{}", last.json());
-    let rejected = daily.chat(&sized("m", "x", COST)).await.unwrap();
+    let rejected = daily.chat(&sized_body("m", "x", COST)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
 }
 
 #[tokio::test]
 async fn after_kill_9_a_daily_quota_matches_the_usage_records() {
-    is_charged_what_the_rows_say(json!({"name": "daily", "tokens_per_day": DAY, "concurrency": 100})).await;
+    assert_quota_matches_usage(json!({"name": "daily", "tokens_per_day": DAY, "concurrency": 100})).await;
 }
 
 #[tokio::test]
 async fn after_kill_9_a_quota_with_leased_slices_matches_the_usage_records() {
-    is_charged_what_the_rows_say(json!({"name": "daily", "tokens_per_day": DAY})).await;
+    assert_quota_matches_usage(json!({"name": "daily", "tokens_per_day": DAY})).await;
 }
 
 const DAY: u64 = 10_000_000;
 
-async fn is_charged_what_the_rows_say(key: Value) {
+async fn assert_quota_matches_usage(key: Value) {
     let reply = Reply::default().prompt_tokens(prompt_tokens(&text(0))).spread(Duration::from_millis(10), 30);
     let mut app = app().pool("m", |pool| pool.concurrent(20)).script(reply).start().await.unwrap();
     let daily = client_with(&app, key).await;
@@ -242,12 +243,12 @@ async fn is_charged_what_the_rows_say(key: Value) {
         load.await.unwrap();
         app.restart().await.unwrap();
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     // Every request that reached the upstream has a usage record. A request whose intent was recorded but that was
     // never sent may also have a record.
     let calls = usize::try_from(app.upstream.stats().requests).unwrap();
     let daily = app.client.with_key(daily.key());
-    let last = daily.chat(&sized("m", &text(1), COST)).await.unwrap();
+    let last = daily.chat(&sized_body("m", &text(1), COST)).await.unwrap();
     let left: u64 = last.header("x-tokligence-quota-remaining").parse().unwrap();
     let rows = crate::rig::usage_rows(&app.client, calls + 1).await;
     let charged: u64 = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).sum();
@@ -274,10 +275,10 @@ async fn keys_and_pools_survive_a_restart() {
     let m = limits(&pools).into_iter().find(|pool| pool[0] == "m").unwrap();
     assert_eq!((&m[1]["concurrent"], &m[1]["rps"]), (&json!(9), &json!(100)), "{m}");
     app.gateway.sigterm().unwrap();
-    assert_eq!(app.gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));
+    assert_eq!(app.gateway.wait_exit(TEST_TIMEOUT).await.unwrap().code(), Some(0));
     app.restart().await.unwrap();
     let (_, keys_after) = app.client.admin(Method::GET, "/keys", None).await.unwrap();
     let (_, pools_after) = app.client.admin(Method::GET, "/pools", None).await.unwrap();
     assert_eq!((keys, limits(&pools)), (keys_after, limits(&pools_after)));
-    assert_eq!(app.client.chat(&sized("m", "x", COST)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "x", COST)).await.unwrap().status, 200);
 }

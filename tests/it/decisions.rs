@@ -1,8 +1,11 @@
 //! Tests the commands that explain decisions about requests (`why`, `preview`, `advise` and `damage`), as users and
 //! scripts run them.
 
-use crate::command::{done, gateway, run, said};
-use crate::rig::{GATEWAYD, app, begin, client_with, prompt_tokens, replies, sized, until, usage_rows, waiting};
+use crate::command::{cli_json, gateway, output_text, run};
+use crate::rig::{
+    GATEWAYD, app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, usage_rows, wait_for_queued,
+    wait_until,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -11,24 +14,24 @@ use support::{ChatReply, ClusterBuilder, GatewayClient, GatewayProcess, Postgres
 /// The price of one cent per token, in nano-USD per 1,000 tokens. A request of 100 tokens costs one dollar.
 const CENT: i64 = 10_000_000_000;
 
-fn hundred() -> Reply {
+fn hundred_token_reply() -> Reply {
     Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x"))
 }
 
-async fn priced(reply: Reply) -> TestApp {
+async fn start_with_prices(reply: Reply) -> TestApp {
     let app = app().pool("m", |pool| pool).script(reply).set("prices.m.input_nano_usd_per_1k", CENT);
     app.set("prices.m.output_nano_usd_per_1k", CENT).start().await.unwrap()
 }
 
-async fn ask(client: &GatewayClient) -> ChatReply {
-    client.chat(&sized("m", "x", 100)).await.unwrap()
+async fn send_chat(client: &GatewayClient) -> ChatReply {
+    client.chat(&sized_body("m", "x", 100)).await.unwrap()
 }
 
 fn id(reply: &ChatReply) -> &str {
     reply.header("x-request-id")
 }
 
-fn sentences(explanation: &Value) -> String {
+fn explanation_text(explanation: &Value) -> String {
     let all: Vec<&str> = explanation["sentences"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
     assert_eq!(all.len(), 3, "{explanation}");
     all.join(" ")
@@ -41,28 +44,28 @@ fn field_by_key(lines: &Value, field: &str) -> Value {
 }
 
 /// Runs `gateway` with an ordinary API key instead of an admin key, and returns the output.
-async fn as_caller(node: &GatewayProcess, key: &str, args: &[&str]) -> String {
-    said(&run(&[args, &["--endpoint", &node.base_url(), "--api-key", key]].concat()).await)
+async fn run_as_caller(node: &GatewayProcess, key: &str, args: &[&str]) -> String {
+    output_text(&run(&[args, &["--endpoint", &node.base_url(), "--api-key", key]].concat()).await)
 }
 
 #[tokio::test]
 async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads_and_admins() {
     let database = PostgresServer::start().unwrap();
-    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(hundred());
+    let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(hundred_token_reply());
     let cluster = cluster.set("prices.m.input_nano_usd_per_1k", CENT).set("prices.m.output_nano_usd_per_1k", CENT);
     let mut cluster = cluster.set("identity.database_url", database.create("why").unwrap()).start().await.unwrap();
     let admin = cluster.clients[0].clone();
-    done(&cluster.nodes[0], &["team", "create", "--name", "core", "--budget-usd-per-day", "4"]).await;
-    done(&cluster.nodes[0], &["team", "create", "--name", "sales"]).await;
+    cli_json(&cluster.nodes[0], &["team", "create", "--name", "core", "--budget-usd-per-day", "4"]).await;
+    cli_json(&cluster.nodes[0], &["team", "create", "--name", "sales"]).await;
     let mut keys = Vec::new();
     for (name, team) in [("looper", "core"), ("search", "core"), ("stranger", "sales")] {
         keys.push(admin.create_key(&json!({ "name": name, "team": team })).await.unwrap());
     }
     let mut answered = Vec::new();
     for (node, key) in [(0, 0), (1, 0), (2, 0), (0, 1)] {
-        answered.push(ask(&cluster.clients[node].with_key(&keys[key])).await);
+        answered.push(send_chat(&cluster.clients[node].with_key(&keys[key])).await);
     }
-    let rejected = ask(&cluster.clients[2].with_key(&keys[1])).await;
+    let rejected = send_chat(&cluster.clients[2].with_key(&keys[1])).await;
     assert_eq!((answered.iter().filter(|reply| reply.status == 200).count(), rejected.status), (4, 429));
     assert!(rejected.json()["error"]["message"].as_str().unwrap().ends_with(&format!("(request {})", id(&rejected))));
     // Kill the nodes before they ship any records.
@@ -75,11 +78,11 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
         .for_each(Result::unwrap);
     let node = &cluster.nodes[1];
     for reply in answered.iter().chain([&rejected]) {
-        until(async || gateway(node, &["why", id(reply)]).await.status.success()).await;
+        wait_until(async || gateway(node, &["why", id(reply)]).await.status.success()).await;
     }
 
-    let explanation = done(node, &["why", id(&rejected)]).await;
-    let text = sentences(&explanation);
+    let explanation = cli_json(node, &["why", id(&rejected)]).await;
+    let text = explanation_text(&explanation);
     assert!(
         text.starts_with("On 20")
             && text.contains(" UTC, the request from key \"search\" to model \"m\" was rejected with status 429"),
@@ -97,79 +100,80 @@ async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads
         (&explanation["node"], field_by_key(&explanation["held_by"], "in_words")),
         (&json!(3), json!({ "looper": "$3.00", "search": "$1.00" }))
     );
-    let first = done(node, &["why", id(&answered[0])]).await;
+    let first = cli_json(node, &["why", id(&answered[0])]).await;
     let tried = &first["tries"][0];
     assert_eq!((&first["outcome"], &tried["charged"]["cost_nano_usd"]), (&json!("served"), &json!(1_000_000_000)));
     assert_eq!((&tried["reserved"]["tokens"], &tried["price"]["input_nano_usd_per_1k"]), (&json!(100), &json!(CENT)));
     // Look up the request by key and time, and by pasting the error message that the client received.
-    assert_eq!(done(node, &["why", "search", "1s", "ago"]).await["id"], id(&rejected));
-    let pasted = said(&gateway(node, &["why", &format!("(request {})", id(&rejected))]).await);
+    assert_eq!(cli_json(node, &["why", "search", "1s", "ago"]).await["id"], id(&rejected));
+    let pasted = output_text(&gateway(node, &["why", &format!("(request {})", id(&rejected))]).await);
     assert!(
         pasted.contains("API keys that used the limit since") && pasted.lines().any(|line| line.starts_with("looper ")),
         "{pasted}"
     );
 
-    let caller_view = as_caller(node, &keys[1], &["why", id(&rejected), "--output", "json"]).await;
+    let caller_view = run_as_caller(node, &keys[1], &["why", id(&rejected), "--output", "json"]).await;
     assert!(
         caller_view.contains("$4.00 per day") && !caller_view.contains("looper") && !caller_view.contains("held_by"),
         "{caller_view}"
     );
-    assert!(as_caller(node, &keys[1], &["why", "now"]).await.contains("was rejected with status 429"));
+    assert!(run_as_caller(node, &keys[1], &["why", "now"]).await.contains("was rejected with status 429"));
     assert!(
-        as_caller(node, &keys[2], &["why", id(&rejected)])
+        run_as_caller(node, &keys[2], &["why", id(&rejected)])
             .await
             .contains(&format!("Request {} was not found among your requests", id(&rejected)))
     );
     for (team, sees) in [("core", true), ("sales", false)] {
-        done(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
+        cli_json(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
         let lead =
-            done(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scope", "admin"]).await;
+            cli_json(node, &["key", "create", "--name", &format!("lead-{team}"), "--user", team, "--scope", "admin"])
+                .await;
         let args = ["why", id(&rejected), "--endpoint", &node.base_url(), "--admin-key", lead["key"].as_str().unwrap()];
-        assert_eq!(said(&run(&args).await).contains("looper"), sees, "{team}");
+        assert_eq!(output_text(&run(&args).await).contains("looper"), sees, "{team}");
     }
 }
 
 #[tokio::test]
 async fn a_rejected_burst_is_explained_by_the_burst_allowance() {
-    let app = priced(hundred()).await;
+    let app = start_with_prices(hundred_token_reply()).await;
     let client = client_with(&app, json!({ "name": "app", "rpm": 30 })).await;
-    let burst = replies((0..8).map(|_| begin(&client, sized("m", "x", 100), &[])).collect()).await;
+    let burst = join_replies((0..8).map(|_| spawn_chat(&client, sized_body("m", "x", 100), &[])).collect()).await;
     let rejected: Vec<_> = burst.iter().filter(|reply| reply.status == 429).collect();
     assert!(!rejected.is_empty());
     for reply in rejected {
-        let explanation = sentences(&done(&app.gateway, &["why", id(reply)]).await);
+        let explanation = explanation_text(&cli_json(&app.gateway, &["why", id(reply)]).await);
         assert!(explanation.contains("its burst allowance was exhausted"), "{explanation}");
     }
 }
 
 #[tokio::test]
 async fn a_provider_error_is_explained_as_an_upstream_error() {
-    let app = priced(Reply::status(400)).await;
-    let explanation = sentences(&done(&app.gateway, &["why", id(&ask(&app.client).await)]).await);
+    let app = start_with_prices(Reply::status(400)).await;
+    let explanation = explanation_text(&cli_json(&app.gateway, &["why", id(&send_chat(&app.client).await)]).await);
     assert!(explanation.contains("failed with an upstream error (status 400)"), "{explanation}");
 }
 
 #[tokio::test]
 async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
-    let app = app().pool("m", |pool| pool.concurrent(1)).script(hundred().held()).start().await.unwrap();
+    let app = app().pool("m", |pool| pool.concurrent(1)).script(hundred_token_reply().held()).start().await.unwrap();
     let mut clients = Vec::new();
     for (name, tier) in [("holder", "standard"), ("batch", "external"), ("chat", "internal")] {
         clients.push(client_with(&app, json!({ "name": name, "tier": tier })).await);
     }
-    let mut pending = vec![begin(&clients[0], sized("m", "x", 100), &[])];
+    let mut pending = vec![spawn_chat(&clients[0], sized_body("m", "x", 100), &[])];
     app.upstream.wait_arrived(1).await;
     for (count, client) in [(1, 1), (2, 2), (3, 2)] {
-        pending.push(begin(&clients[client], sized("m", "x", 100), &[]));
-        waiting(&app.client, count).await;
+        pending.push(spawn_chat(&clients[client], sized_body("m", "x", 100), &[]));
+        wait_for_queued(&app.client, count).await;
     }
-    let late = clients[1].chat_with(&sized("m", "x", 100), &[("x-tokligence-timeout-ms", "200")]).await.unwrap();
-    let leaves = begin(&clients[0], sized("m", "x", 100), &[]);
-    waiting(&app.client, 4).await;
+    let late = clients[1].chat_with(&sized_body("m", "x", 100), &[("x-tokligence-timeout-ms", "200")]).await.unwrap();
+    let leaves = spawn_chat(&clients[0], sized_body("m", "x", 100), &[]);
+    wait_for_queued(&app.client, 4).await;
     leaves.abort();
-    waiting(&app.client, 3).await;
-    let timed_out = done(&app.gateway, &["why", id(&late)]).await;
+    wait_for_queued(&app.client, 3).await;
+    let timed_out = cli_json(&app.gateway, &["why", id(&late)]).await;
     assert!(
-        sentences(&timed_out)
+        explanation_text(&timed_out)
             .contains("The model was at capacity. The gateway returned: the request timed out in the queue."),
         "{timed_out}"
     );
@@ -178,11 +182,11 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         (&json!("1 request at a time"), &json!(1))
     );
     app.upstream.open();
-    let responses = replies(pending).await;
+    let responses = join_replies(pending).await;
     usage_rows(&app.client, 4).await;
 
-    let explanation = done(&app.gateway, &["why", id(&responses[1])]).await;
-    let text = sentences(&explanation);
+    let explanation = cli_json(&app.gateway, &["why", id(&responses[1])]).await;
+    let text = explanation_text(&explanation);
     assert!(
         text.contains("succeeded after waiting")
             && text.contains("The model was at capacity, with 2 requests ahead of it."),
@@ -196,17 +200,17 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         (explanation["wait_us"].as_f64().unwrap() / 1_000.0 - responses[1].queue_wait_ms()).abs() < 100.0,
         "{explanation}"
     );
-    let caller_view = as_caller(&app.gateway, clients[1].key(), &["why", id(&responses[1])]).await;
+    let caller_view = run_as_caller(&app.gateway, clients[1].key(), &["why", id(&responses[1])]).await;
     assert!(
         caller_view.contains("m: the model was at capacity")
             && !caller_view.contains("chat")
             && !caller_view.contains("at a time"),
         "{caller_view}"
     );
-    let left = done(&app.gateway, &["why", "holder"]).await;
-    assert!(sentences(&left).contains("was canceled by the client after waiting"), "{left}");
+    let left = cli_json(&app.gateway, &["why", "holder"]).await;
+    assert!(explanation_text(&left).contains("was canceled by the client after waiting"), "{left}");
 
-    let advice = done(&app.gateway, &["advise"]).await;
+    let advice = cli_json(&app.gateway, &["advise"]).await;
     assert!(
         advice["binds_daily"][0]["sentence"]
             .as_str()
@@ -221,7 +225,9 @@ async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
         more["model"] == "m" && more["changed"]["wait_total_ms"].as_u64() < more["today"]["wait_total_ms"].as_u64(),
         "{advice}"
     );
-    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("gateway key update batch --tier standard"));
+    assert!(
+        output_text(&gateway(&app.gateway, &["advise"]).await).contains("gateway key update batch --tier standard")
+    );
 }
 
 #[tokio::test]
@@ -229,39 +235,43 @@ async fn a_non_limit_outcome_is_explained_with_every_target_and_without_the_prom
     let closed = format!("http://{}/v1", support::free_addresses(1).unwrap()[0]);
     let app = app().pool("m", move |pool| pool.set("base_url", closed).set("fallback", vec!["spare"]));
     let mut app = app.pool("spare", |pool| pool).start().await.unwrap();
-    let served = app.client.chat(&sized("m", "my secret", 100)).await.unwrap();
-    let explanation = done(&app.gateway, &["why", id(&served)]).await;
+    let served = app.client.chat(&sized_body("m", "my secret", 100)).await.unwrap();
+    let explanation = cli_json(&app.gateway, &["why", id(&served)]).await;
     let tries = explanation["tries"].as_array().unwrap();
     assert_eq!(
         (&tries[0]["outcome"], &tries[tries.len() - 1]["model"]),
         (&json!("unreached"), &json!("spare")),
         "{explanation}"
     );
-    assert!(sentences(&explanation).contains("could not be reached; then"), "{explanation}");
+    assert!(explanation_text(&explanation).contains("could not be reached; then"), "{explanation}");
 
     let invalid_body =
         json!({ "model": "m", "max_tokens": "my secret", "messages": [{ "role": "user", "content": "my secret" }] });
     let invalid = app.client.chat(&invalid_body).await.unwrap();
     assert!(
-        sentences(&done(&app.gateway, &["why", id(&invalid)]).await).contains("The error was not caused by a limit. ")
+        explanation_text(&cli_json(&app.gateway, &["why", id(&invalid)]).await)
+            .contains("The error was not caused by a limit. ")
     );
     let mut unknown = Vec::new();
     for _ in 0..30 {
         unknown.push(app.client.with_key("tok_wrong").chat(&invalid_body).await.unwrap());
     }
-    done(&app.gateway, &["why", id(&unknown[29])]).await;
-    let ends =
-        [done(&app.gateway, &["why", id(&unknown[0])]).await, done(&app.gateway, &["why", id(&unknown[29])]).await];
+    cli_json(&app.gateway, &["why", id(&unknown[29])]).await;
+    let ends = [
+        cli_json(&app.gateway, &["why", id(&unknown[0])]).await,
+        cli_json(&app.gateway, &["why", id(&unknown[29])]).await,
+    ];
     // The rejections may span two ten-second intervals.
     let [first, last] = ends.each_ref().map(|explanation| explanation["equal_refusals"].as_u64().unwrap());
     assert!(first == 30 || first + last == 30, "{ends:?}");
     assert!(
-        sentences(&ends[0]).contains("without a valid API key") && sentences(&ends[0]).contains("`invalid_api_key`")
+        explanation_text(&ends[0]).contains("without a valid API key")
+            && explanation_text(&ends[0]).contains("`invalid_api_key`")
     );
     for (args, problem) in
         [(&["why", "req_1"][..], "32 hexadecimal digits"), (&["why", "nobody"], "API key \"nobody\" was not found")]
     {
-        assert!(said(&gateway(&app.gateway, args).await).contains(problem), "{args:?}");
+        assert!(output_text(&gateway(&app.gateway, args).await).contains(problem), "{args:?}");
     }
     app.gateway.kill9().await.unwrap();
     let folders = [app.gateway.data_dir().to_owned(), app.gateway.data_dir().join("usage")];
@@ -273,21 +283,21 @@ async fn a_non_limit_outcome_is_explained_with_every_target_and_without_the_prom
 
 #[tokio::test]
 async fn a_preview_changes_nothing_and_predicts_the_outcome() {
-    let app = priced(hundred().head_delay(Duration::from_millis(100))).await;
-    done(&app.gateway, &["team", "create", "--name", "core"]).await;
+    let app = start_with_prices(hundred_token_reply().head_delay(Duration::from_millis(100))).await;
+    cli_json(&app.gateway, &["team", "create", "--name", "core"]).await;
     let client = client_with(&app, json!({ "name": "search", "team": "core" })).await;
     let other = client_with(&app, json!({ "name": "other", "rpm": 6_000 })).await;
     let day = async || {
         let mut rejected = 0;
         for _ in 0..12 {
-            rejected += u64::from(ask(&client).await.status != 200);
-            assert_eq!(ask(&other).await.status, 200);
+            rejected += u64::from(send_chat(&client).await.status != 200);
+            assert_eq!(send_chat(&other).await.status, 200);
         }
         rejected
     };
     assert_eq!(day().await, 0);
     usage_rows(&app.client, 24).await;
-    let preview = async |commands: &[&str]| done(&app.gateway, &[&["preview"], commands].concat()).await;
+    let preview = async |commands: &[&str]| cli_json(&app.gateway, &[&["preview"], commands].concat()).await;
     for (command, rejected) in [
         ("quota set team:core --budget-usd-per-day 5", 7),
         ("gateway quota set key:search --models 'm*' --tokens-per-month 0.9k", 3),
@@ -313,8 +323,9 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
         "{slow}"
     );
     assert_eq!(slow["notes"][0], "The preview ignores changes to models, because it cannot simulate them.");
-    let for_people =
-        said(&gateway(&app.gateway, &["preview", "quota set team:core --budget-usd-per-day 5", "--last", "7d"]).await);
+    let for_people = output_text(
+        &gateway(&app.gateway, &["preview", "quota set team:core --budget-usd-per-day 5", "--last", "7d"]).await,
+    );
     let summary = "Out of 24 recorded requests, this change would have rejected 7 more requests (7 from key \"search\"). \
                    Queue times would not change. The cost would have been $17.00 instead of $24.00.";
     assert!(for_people.contains(summary) && for_people.contains("0 -> 7"), "{for_people}");
@@ -323,17 +334,17 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
         ("pool set n --rpm 1", "Model \"n\" was not found"),
         ("pool set m --rpm x", "2M"),
     ] {
-        assert!(said(&gateway(&app.gateway, &["preview", command]).await).contains(problem), "{command}");
+        assert!(output_text(&gateway(&app.gateway, &["preview", command]).await).contains(problem), "{command}");
     }
-    assert_eq!(done(&app.gateway, &["time-rule", "list"]).await, json!([]));
-    let never = &done(&app.gateway, &["advise"]).await["never_binds"];
+    assert_eq!(cli_json(&app.gateway, &["time-rule", "list"]).await, json!([]));
+    let never = &cli_json(&app.gateway, &["advise"]).await["never_binds"];
     assert_eq!(
         never[0]["sentence"],
         "The limit of 6,000 requests per minute for key:other: never reached. Peak usage was 1% over 1 day."
     );
 
     let from = store::format::rfc3339(support::clock::wall_us());
-    done(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
+    cli_json(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
     assert_eq!(day().await, 7);
     usage_rows(&app.client, 24 + 17).await;
     // Preview the reverse change, under which the rejected requests would have been served.
@@ -355,31 +366,33 @@ async fn a_preview_changes_nothing_and_predicts_the_outcome() {
 
 #[tokio::test]
 async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
-    let app = priced(hundred()).await;
+    let app = start_with_prices(hundred_token_reply()).await;
     let node = &app.gateway;
-    done(node, &["team", "create", "--name", "core", "--budget-usd", "6"]).await;
-    done(node, &["quota", "set", "team:core", "--models", "m", "--tokens-per-day", "9000"]).await;
+    cli_json(node, &["team", "create", "--name", "core", "--budget-usd", "6"]).await;
+    cli_json(node, &["quota", "set", "team:core", "--models", "m", "--tokens-per-day", "9000"]).await;
     let search = client_with(&app, json!({ "name": "search", "team": "core" })).await;
     let looper = client_with(&app, json!({ "name": "looper", "team": "core" })).await;
     for (client, times) in [(&search, 1), (&looper, 9), (&search, 2)] {
         for _ in 0..times {
-            ask(client).await;
+            send_chat(client).await;
         }
     }
     let damage = ["damage", "--limit", "team:core", "--last", "1h", "--key", "looper"];
-    until(async || field_by_key(&done(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 }))
-        .await;
-    let found = done(node, &damage).await;
+    wait_until(async || {
+        field_by_key(&cli_json(node, &damage).await["keys"], "refused") == json!({ "looper": 4, "search": 2 })
+    })
+    .await;
+    let found = cli_json(node, &damage).await;
     assert_eq!(field_by_key(&found["keys"], "calls"), json!({ "looper": 5, "search": 1 }));
     let mut back: Vec<&str> =
         found["gives_back"].as_array().unwrap().iter().map(|one| one["in_words"].as_str().unwrap()).collect();
     back.sort_unstable();
     assert_eq!(back, ["$5.00", "500 tokens"]);
-    assert!(said(&gateway(node, &[&damage[..], &["--repair"]].concat()).await).contains("not confirmed"));
-    assert_eq!(ask(&search).await.status, 429);
+    assert!(output_text(&gateway(node, &[&damage[..], &["--repair"]].concat()).await).contains("not confirmed"));
+    assert_eq!(send_chat(&search).await.status, 429);
 
-    assert_eq!(done(node, &[&damage[..], &["--repair", "--yes"]].concat()).await["is_repaired"], true);
-    let used = async || done(node, &["quota", "show", "team:core"]).await["quotas"][0]["used"].clone();
+    assert_eq!(cli_json(node, &[&damage[..], &["--repair", "--yes"]].concat()).await["is_repaired"], true);
+    let used = async || cli_json(node, &["quota", "show", "team:core"]).await["quotas"][0]["used"].clone();
     assert_eq!(used().await, 1_000_000_000);
     // Select the same requests in a different way.
     let again = json!({ "limit": "key:looper", "last_s": 7_200 });
@@ -388,16 +401,16 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
         (&again["calls_given_back_before"], &again["gives_back"], used().await),
         (&json!(5), &json!([]), json!(1_000_000_000))
     );
-    assert_eq!(ask(&search).await.status, 200);
-    let audit = said(&gateway(node, &["audit"]).await);
+    assert_eq!(send_chat(&search).await.status, 200);
+    let audit = output_text(&gateway(node, &["audit"]).await);
     assert_eq!(
         audit.lines().filter(|line| line.contains("damage.repair") && line.contains("core")).count(),
         1,
         "{audit}"
     );
-    until(async || done(node, &["usage", "verify"]).await["agree"] == true).await;
+    wait_until(async || cli_json(node, &["usage", "verify"]).await["agree"] == true).await;
     assert_eq!(
-        done(node, &["damage", "--limit", "m", "--from", "1h ago"]).await["keys"][0]["cost_nano_usd"],
+        cli_json(node, &["damage", "--limit", "m", "--from", "1h ago"]).await["keys"][0]["cost_nano_usd"],
         5_000_000_000_u64
     );
 }
@@ -405,12 +418,12 @@ async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
 #[tokio::test]
 async fn zero_retention_days_disables_recording_and_the_commands_report_it() {
     let app = app().pool("m", |pool| pool).set("usage.decisions_days", 0).start().await.unwrap();
-    let reply = ask(&app.client).await;
+    let reply = send_chat(&app.client).await;
     usage_rows(&app.client, 1).await;
-    let explanation = said(&gateway(&app.gateway, &["why", id(&reply)]).await);
+    let explanation = output_text(&gateway(&app.gateway, &["why", id(&reply)]).await);
     assert!(
         explanation.contains("`gateway usage show req_") && explanation.contains("`usage.decisions_days` is 0"),
         "{explanation}"
     );
-    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("`usage.decisions_days` is 0"));
+    assert!(output_text(&gateway(&app.gateway, &["advise"]).await).contains("`usage.decisions_days` is 0"));
 }

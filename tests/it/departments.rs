@@ -1,15 +1,15 @@
 //! Tests departments of a company that sell spare capacity to each other: accounts, regions, marketplace outages, and
 //! requests that are free of charge.
 
-use crate::command::{done, gateway, said};
-use crate::market::{Seller, asks, buyers, market, served};
-use crate::rig::{GATEWAYD, PATIENCE, all_rows, idle, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::market::{Seller, chat_until_served, llama_body, start_buyers, start_market};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, all_rows, wait_until, wait_until_idle};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, MarketplaceProcess, Recorder, Reply};
 
 /// Starts three nodes for a department that has no marketplace account yet.
-async fn newcomers(market: &MarketplaceProcess) -> Cluster {
+async fn start_without_account(market: &MarketplaceProcess) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
         .set("provider.marketplace.base_url", format!("http://{}", market.address()))
@@ -20,39 +20,43 @@ async fn newcomers(market: &MarketplaceProcess) -> Cluster {
 
 #[tokio::test]
 async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_node() {
-    let market = market().await;
+    let market = start_market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
-    let mut cluster = newcomers(&market).await;
-    let rejected = cluster.clients[0].chat(&asks("x")).await.unwrap();
+    let mut cluster = start_without_account(&market).await;
+    let rejected = cluster.clients[0].chat(&llama_body("x")).await.unwrap();
     assert!(rejected.status == 503 && rejected.json().to_string().contains("enable --buy"), "{}", rejected.json());
     let enable =
         ["marketplace", "enable", "--buy", "--accept-terms", "1", "--email", "ann@example.org", "--name", "Analysis"];
     let enabled = gateway(&cluster.nodes[0], &enable).await;
-    assert!(enabled.status.success() && said(&enabled).contains("Created an account"), "{}", said(&enabled));
+    assert!(
+        enabled.status.success() && output_text(&enabled).contains("Created an account"),
+        "{}",
+        output_text(&enabled)
+    );
     let users = market.request("GET", "/users", None, Value::Null).await.unwrap();
     let user = users["users"].as_array().unwrap().iter().find(|user| user["email"] == "ann@example.org").unwrap();
     assert_eq!(user["display_name"], "Analysis");
     let credit = json!({ "user_id": user["id"], "usd": 1_000, "reference": "May" });
     market.request("POST", "/admin/credit", None, credit).await.unwrap();
-    done(&cluster.nodes[1], &["marketplace", "allow", "key:test"]).await;
+    cli_json(&cluster.nodes[1], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
-        let reply = client.chat(&asks("x")).await.unwrap();
+        let reply = client.chat(&llama_body("x")).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
 
     // The key is stored only on the nodes' disks. Rotating the key replaces it on all nodes.
     let renewed = gateway(&cluster.nodes[2], &["marketplace", "renew-key"]).await;
-    assert!(renewed.status.success() && !said(&renewed).contains("mkt_"), "{}", said(&renewed));
+    assert!(renewed.status.success() && !output_text(&renewed).contains("mkt_"), "{}", output_text(&renewed));
     cluster.restart(1).await.unwrap();
     for client in &cluster.clients {
-        served(client, "after another key").await;
+        chat_until_served(client, "after another key").await;
     }
-    assert_eq!(done(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], json!([]));
+    assert_eq!(cli_json(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], json!([]));
 }
 
 #[tokio::test]
 async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
-    let market = market().await;
+    let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let publish = [
         "marketplace",
@@ -65,10 +69,10 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
         "--region",
         "us",
     ];
-    done(&seller.gateway, &publish).await;
+    cli_json(&seller.gateway, &publish).await;
     let listed =
         async || market.request("GET", "/services", None, Value::Null).await.unwrap()["services"][0]["region"].clone();
-    until(async || listed().await == "us").await;
+    wait_until(async || listed().await == "us").await;
     let recorder = Recorder::start(market.address()).await.unwrap();
     for (regions, expected) in [(vec![], 503), (vec!["eu-west", "US"], 200), (vec!["*"], 200), (vec!["eu-west"], 503)] {
         let [_, key] = market.account(&format!("buyer{}{}", regions.len(), expected), 1_000.0).await.unwrap();
@@ -82,9 +86,9 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
             .set("provider.marketplace.max_price_usd_per_million", 20.0)
             .set("provider.marketplace.allowed_networks", vec![toml::Value::from("127.0.0.0/8")]);
         let app = app.start().await.unwrap();
-        done(&app.gateway, &["marketplace", "enable", "--buy", "--accept-terms", "1"]).await;
-        done(&app.gateway, &["marketplace", "allow", "key:test"]).await;
-        let reply = app.client.chat(&asks("x")).await.unwrap();
+        cli_json(&app.gateway, &["marketplace", "enable", "--buy", "--accept-terms", "1"]).await;
+        cli_json(&app.gateway, &["marketplace", "allow", "key:test"]).await;
+        let reply = app.client.chat(&llama_body("x")).await.unwrap();
         assert_eq!(reply.status, expected, "{regions:?}: {}", reply.json());
         assert!(expected == 200 || reply.json().to_string().contains("region"), "{}", reply.json());
     }
@@ -92,7 +96,7 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
 
 #[tokio::test]
 async fn fail_closed_buys_nothing_while_the_marketplace_is_unavailable() {
-    let mut market = market().await;
+    let mut market = start_market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
     for (mode, expected) in [("fail_open", 200), ("fail_closed", 503)] {
         let [_, key] = market.account(mode, 1_000.0).await.unwrap();
@@ -106,30 +110,30 @@ async fn fail_closed_buys_nothing_while_the_marketplace_is_unavailable() {
             .set("provider.marketplace.max_price_usd_per_million", 20.0)
             .set("provider.marketplace.allowed_networks", vec![toml::Value::from("127.0.0.0/8")]);
         let app = app.start().await.unwrap();
-        done(&app.gateway, &["marketplace", "allow", "key:test"]).await;
-        served(&app.client, "x").await;
+        cli_json(&app.gateway, &["marketplace", "allow", "key:test"]).await;
+        chat_until_served(&app.client, "x").await;
         market.kill9().await.unwrap();
         // The gateway checks the marketplace's health every five seconds, and only a purchase shows the result.
         tokio::time::sleep(Duration::from_secs(7)).await;
-        let reply = app.client.chat(&asks("x")).await.unwrap();
+        let reply = app.client.chat(&llama_body("x")).await.unwrap();
         assert_eq!(reply.status, expected, "{mode}: {}", reply.json());
         market.restart().await.unwrap();
-        served(&app.client, "again").await;
+        chat_until_served(&app.client, "again").await;
     }
 }
 
 #[tokio::test]
 async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers() {
-    let market = market().await;
+    let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 0).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
-    served(&cluster.clients[0], "first").await;
-    done(&seller.gateway, &["marketplace", "unpublish", "llama"]).await;
+    let cluster = start_buyers(&recorder, &key, 0).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    chat_until_served(&cluster.clients[0], "first").await;
+    cli_json(&seller.gateway, &["marketplace", "unpublish", "llama"]).await;
     for client in &cluster.clients {
-        let rejected = client.chat(&asks("x")).await.unwrap();
+        let rejected = client.chat(&llama_body("x")).await.unwrap();
         assert_eq!((rejected.status, rejected.error_code()), (503, "no_supplier".to_owned()), "{}", rejected.json());
     }
 }
@@ -138,22 +142,22 @@ async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers(
 /// of the buyer's budgets.
 #[tokio::test]
 async fn a_preempted_response_counts_against_no_budget() {
-    let market = market().await;
+    let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 1).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 0).await;
+    let cluster = start_buyers(&recorder, &key, 0).await;
     let buyer = &cluster.clients[0];
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
-    served(buyer, "first").await;
-    until(async || !all_rows(buyer).await.is_empty()).await;
-    let paid = used(buyer).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    chat_until_served(buyer, "first").await;
+    wait_until(async || !all_rows(buyer).await.is_empty()).await;
+    let paid = costs_and_tokens(buyer).await;
     assert!(paid.len() == 1 && paid[0].0 > 0 && paid[0].1 > 0, "{paid:?}");
 
     seller.upstream.set(Reply::tokens(400).spread(Duration::from_secs(60), 400));
     for stream in [true, false] {
         let before = seller.upstream.stats().requests;
-        let mut body = asks("taken back");
+        let mut body = llama_body("taken back");
         body["stream"] = stream.into();
         let client = buyer.clone();
         let bought = tokio::spawn(async move {
@@ -163,22 +167,22 @@ async fn a_preempted_response_counts_against_no_budget() {
         // Let the response start, which the buyer cannot see before the first token. An earlier preemption is free too.
         tokio::time::sleep(Duration::from_millis(500)).await;
         // The seller's own request takes the only concurrency permit.
-        let own_request = crate::rig::begin(&seller.client, asks("own"), &[]);
-        let ended = tokio::time::timeout(PATIENCE, bought).await.unwrap().unwrap();
+        let own_request = crate::rig::spawn_chat(&seller.client, llama_body("own"), &[]);
+        let ended = tokio::time::timeout(TEST_TIMEOUT, bought).await.unwrap().unwrap();
         if let Ok(reply) = ended {
             assert!(stream || reply.status >= 500, "{stream}: {} {}", reply.status, reply.json());
         }
         seller.upstream.wait_arrived(before + 2).await;
         own_request.abort();
-        idle(&seller.client).await;
+        wait_until_idle(&seller.client).await;
     }
-    until(async || all_rows(buyer).await.len() >= paid.len() + 2).await;
-    let free: Vec<_> = used(buyer).await.into_iter().filter(|row| !paid.contains(row)).collect();
+    wait_until(async || all_rows(buyer).await.len() >= paid.len() + 2).await;
+    let free: Vec<_> = costs_and_tokens(buyer).await.into_iter().filter(|row| !paid.contains(row)).collect();
     assert_eq!(free, [(0, 0); 2]);
 }
 
 /// Returns the cost and charged tokens of each usage record.
-async fn used(client: &GatewayClient) -> Vec<(u64, u64)> {
+async fn costs_and_tokens(client: &GatewayClient) -> Vec<(u64, u64)> {
     let rows = all_rows(client).await;
     rows.iter()
         .map(|row| (row["cost_nano_usd"].as_u64().unwrap_or(0), row["charged_tokens"].as_u64().unwrap_or(0)))

@@ -74,7 +74,7 @@ fn the_dashboard_and_alerts_query_only_existing_metrics() {
 }
 
 /// Runs a pod's startup script, but prints and checks the configuration instead of starting the daemon.
-fn pod(name: &str, script: &str, environment: &BTreeMap<String, String>, folder: &Path) -> Output {
+fn run_pod_script(name: &str, script: &str, environment: &BTreeMap<String, String>, folder: &Path) -> Output {
     let serve = "exec gatewayd serve --config /etc/gateway/gateway.toml";
     assert!(script.contains(serve), "{script}");
     let checked = format!("env; exec '{GATEWAYD}' config check --config '{}'", folder.join("gateway.toml").display());
@@ -103,7 +103,12 @@ fn every_pod_gets_its_node_id_from_its_ordinal_and_a_valid_configuration() {
     let first = set["ordinals"]["start"].as_i64().unwrap();
     assert_eq!((first, set["replicas"].as_i64()), (1, Some(3)));
     for number in 1..=3 {
-        let output = pod(&format!("gateway-{number}"), config["start"].as_str().unwrap(), &environment, folder.path());
+        let output = run_pod_script(
+            &format!("gateway-{number}"),
+            config["start"].as_str().unwrap(),
+            &environment,
+            folder.path(),
+        );
         let shown = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "pod {number}: {}", String::from_utf8_lossy(&output.stderr));
         let has =

@@ -1,7 +1,7 @@
 //! Tests every client API format against every upstream API format through the real gateway. The client receives what
 //! the upstream sent, and errors are returned in the client's format.
 
-use crate::rig::{app, idle, row_of};
+use crate::rig::{app, usage_row_for, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -14,7 +14,7 @@ const ARGUMENTS: &str = r#"{"city":"Łódź","days":[1,2]}"#;
 
 /// The content that a client reads from a response, independent of the API format.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Read {
+struct ParsedResponse {
     text: String,
     tools: Vec<(String, Value)>,
     stop: String,
@@ -34,7 +34,7 @@ async fn start(script: impl Into<Script>) -> TestApp {
 }
 
 /// Returns the path and body of a request for `model` in the API format `dialect`.
-fn asked(dialect: &str, model: &str, stream: bool) -> (String, Value) {
+fn build_request(dialect: &str, model: &str, stream: bool) -> (String, Value) {
     let schema = json!({"type": "object", "properties": {"city": {"type": "string"}}});
     match dialect {
         "openai" => (
@@ -68,7 +68,7 @@ fn asked(dialect: &str, model: &str, stream: bool) -> (String, Value) {
 }
 
 async fn send(app: &TestApp, dialect: &str, model: &str, stream: bool) -> ChatReply {
-    let (path, body) = asked(dialect, model, stream);
+    let (path, body) = build_request(dialect, model, stream);
     app.client.send(app.client.request(Method::POST, &path).json(&body)).await.unwrap()
 }
 
@@ -85,8 +85,8 @@ fn parse(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| panic!("no JSON: {text}"))
 }
 
-fn read_openai(reply: &ChatReply, stream: bool) -> Read {
-    let mut read = Read::default();
+fn read_openai(reply: &ChatReply, stream: bool) -> ParsedResponse {
+    let mut read = ParsedResponse::default();
     let chunks = if stream { events(reply) } else { vec![reply.json()] };
     let mut calls: Vec<(String, String)> = Vec::new();
     for chunk in chunks {
@@ -111,9 +111,9 @@ fn read_openai(reply: &ChatReply, stream: bool) -> Read {
     read
 }
 
-fn read_anthropic(reply: &ChatReply, stream: bool) -> Read {
-    let mut read = Read::default();
-    let whole = if stream { folded(&events(reply)) } else { reply.json() };
+fn read_anthropic(reply: &ChatReply, stream: bool) -> ParsedResponse {
+    let mut read = ParsedResponse::default();
+    let whole = if stream { assemble_anthropic_message(&events(reply)) } else { reply.json() };
     for block in whole["content"].as_array().unwrap() {
         match block["type"].as_str().unwrap() {
             "text" => read.text += block["text"].as_str().unwrap(),
@@ -127,7 +127,7 @@ fn read_anthropic(reply: &ChatReply, stream: bool) -> Read {
 }
 
 /// Assembles a message from Anthropic stream events, as the Anthropic SDK does.
-fn folded(events: &[Value]) -> Value {
+fn assemble_anthropic_message(events: &[Value]) -> Value {
     let mut message = Value::Null;
     let mut inputs = std::collections::BTreeMap::<u64, String>::new();
     for event in events {
@@ -164,8 +164,8 @@ fn folded(events: &[Value]) -> Value {
     message
 }
 
-fn read_gemini(reply: &ChatReply, stream: bool) -> Read {
-    let mut read = Read::default();
+fn read_gemini(reply: &ChatReply, stream: bool) -> ParsedResponse {
+    let mut read = ParsedResponse::default();
     for chunk in if stream { events(reply) } else { vec![reply.json()] } {
         let candidate = &chunk["candidates"][0];
         for part in candidate["content"]["parts"].as_array().into_iter().flatten() {
@@ -186,9 +186,9 @@ fn read_gemini(reply: &ChatReply, stream: bool) -> Read {
 
 /// Reads a Responses API response. For a stream, also checks that the events are in order and that the deltas match the
 /// final response.
-fn read_responses(reply: &ChatReply, stream: bool) -> Read {
-    let mut read = Read::default();
-    let whole = if stream { walked(&events(reply)) } else { reply.json() };
+fn read_responses(reply: &ChatReply, stream: bool) -> ParsedResponse {
+    let mut read = ParsedResponse::default();
+    let whole = if stream { check_response_events(&events(reply)) } else { reply.json() };
     for item in whole["output"].as_array().unwrap() {
         match item["type"].as_str().unwrap() {
             "message" => read.text += item["content"][0]["text"].as_str().unwrap(),
@@ -205,7 +205,7 @@ fn read_responses(reply: &ChatReply, stream: bool) -> Read {
     read
 }
 
-fn walked(events: &[Value]) -> Value {
+fn check_response_events(events: &[Value]) -> Value {
     let kinds: Vec<&str> = events.iter().map(|event| event["type"].as_str().unwrap()).collect();
     assert_eq!(kinds[..2], ["response.created", "response.in_progress"]);
     let mut items: Vec<String> = Vec::new();
@@ -231,7 +231,7 @@ fn walked(events: &[Value]) -> Value {
     whole
 }
 
-fn read(client: &str, reply: &ChatReply, stream: bool) -> Read {
+fn read(client: &str, reply: &ChatReply, stream: bool) -> ParsedResponse {
     match client {
         "openai" => read_openai(reply, stream),
         "anthropic" => read_anthropic(reply, stream),
@@ -240,7 +240,7 @@ fn read(client: &str, reply: &ChatReply, stream: bool) -> Read {
     }
 }
 
-fn stop_word(client: &str, openai: &str) -> &'static str {
+fn stop_reason(client: &str, openai: &str) -> &'static str {
     match (client, openai) {
         ("openai", "tool_calls") => "tool_calls",
         ("openai", "length") => "length",
@@ -278,13 +278,13 @@ async fn every_client_reads_what_every_upstream_sent() {
                 let got = read(client, &got, stream);
                 assert_eq!(got.text, TEXT, "{case}");
                 assert_eq!(got.usage, (123, completion), "{case}");
-                assert_eq!(got.stop, stop_word(client, stop), "{case}");
+                assert_eq!(got.stop, stop_reason(client, stop), "{case}");
                 let expected = [("weather".to_owned(), parse(ARGUMENTS)), ("weather".to_owned(), json!({}))];
                 assert_eq!(got.tools, if has_tools { expected.to_vec() } else { Vec::new() }, "{case}");
             }
         }
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -305,7 +305,7 @@ async fn an_upstream_receives_its_own_key_path_and_api_format() {
             assert_eq!(call.header("anthropic-version").is_some(), upstream == "anthropic", "{client} {upstream}");
             assert_eq!(call.max_tokens, Some(500));
             if client == upstream {
-                let mut sent = asked(client, upstream, false).1;
+                let mut sent = build_request(client, upstream, false).1;
                 // The gateway changes only the fields that it must change.
                 if client == "openai" {
                     sent["stream"] = json!(false);
@@ -368,7 +368,7 @@ async fn every_failure_is_reported_in_the_client_format() {
             }
         }
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -393,12 +393,12 @@ async fn an_interrupted_stream_ends_in_the_client_format_and_is_charged_once() {
                 let is_delta = |line: &&str| client != "responses" || line.contains("output_text.delta\"");
                 let words = text.lines().filter(is_delta).map(|line| line.matches("word ").count()).sum::<usize>();
                 assert_eq!(words, 2, "{case}");
-                let row = row_of(&app.client, got.header("x-tokligence-request-id")).await;
+                let row = usage_row_for(&app.client, got.header("x-tokligence-request-id")).await;
                 assert_eq!(row["status"], "cut", "{case}");
             }
         }
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -407,7 +407,7 @@ async fn usage_that_an_upstream_omits_is_counted_locally() {
     for client in CLIENTS {
         for upstream in UPSTREAMS {
             let got = send(&app, client, upstream, true).await;
-            let row = row_of(&app.client, got.header("x-tokligence-request-id")).await;
+            let row = usage_row_for(&app.client, got.header("x-tokligence-request-id")).await;
             assert_eq!((&row["status"], row["completion_tokens"].as_u64().unwrap() > 0), (&json!("ok"), true), "{row}");
         }
     }
@@ -417,7 +417,7 @@ async fn usage_that_an_upstream_omits_is_counted_locally() {
 async fn a_stream_without_sse_is_an_array() {
     let app = start(Reply::tokens(3).prompt_tokens(9)).await;
     for upstream in UPSTREAMS {
-        let (_, body) = asked("gemini", upstream, true);
+        let (_, body) = build_request("gemini", upstream, true);
         let path = format!("/v1/models/{upstream}:streamGenerateContent");
         let got = app.client.send(app.client.request(Method::POST, &path).json(&body)).await.unwrap();
         assert!(got.header("content-type").starts_with("application/json"), "{upstream}");
@@ -431,13 +431,13 @@ async fn a_stream_without_sse_is_an_array() {
 async fn the_token_count_equals_what_a_request_reserves() {
     let app = start(Reply::tokens(1).usage(Usage::Missing)).await;
     for (client, count, path, body) in [
-        ("anthropic", "input_tokens", "/v1/messages/count_tokens", asked("anthropic", "openai", false).1),
-        ("gemini", "totalTokens", "/v1beta/models/openai:countTokens", asked("gemini", "openai", false).1),
+        ("anthropic", "input_tokens", "/v1/messages/count_tokens", build_request("anthropic", "openai", false).1),
+        ("gemini", "totalTokens", "/v1beta/models/openai:countTokens", build_request("gemini", "openai", false).1),
     ] {
         let got = app.client.send(app.client.request(Method::POST, path).json(&body)).await.unwrap();
         let counted = got.json()[count].as_u64().unwrap();
         let sent = send(&app, client, "openai", false).await;
-        let row = row_of(&app.client, sent.header("x-tokligence-request-id")).await;
+        let row = usage_row_for(&app.client, sent.header("x-tokligence-request-id")).await;
         assert_eq!(row["prompt_tokens"].as_u64().unwrap(), counted, "{client}");
     }
 }
@@ -497,7 +497,7 @@ async fn an_unparsable_call_is_an_error_and_not_a_normal_finish() {
         app.upstream.set(Reply::raw_body("application/json", broken));
         let got = send(&app, client, "gemini", false).await;
         assert_eq!(got.status, status, "{client}: {}", got.json());
-        let row = row_of(&app.client, got.header("x-tokligence-request-id")).await;
+        let row = usage_row_for(&app.client, got.header("x-tokligence-request-id")).await;
         assert_eq!((&row["prompt_tokens"], &row["completion_tokens"]), (&json!(9), &json!(4)), "{row}");
         app.upstream.set(Reply::raw_body("text/event-stream", &format!("data: {broken}\n\n")));
         let got = send(&app, client, "gemini", true).await;
@@ -516,7 +516,7 @@ async fn a_base_url_works_with_or_without_a_version_suffix() {
         ("anthropic", ["/anthropic/v1/v1/messages", "/v1/v1/messages"]),
         ("gemini", ["/models/openai:generateContent", "/v1beta/v1beta/models/openai:generateContent"]),
     ] {
-        let (_, body) = asked(client, "openai", false);
+        let (_, body) = build_request(client, "openai", false);
         for path in paths {
             let got = app.client.send(app.client.request(Method::POST, path).json(&body)).await.unwrap();
             assert_eq!(got.status, 200, "{path}: {}", got.json());

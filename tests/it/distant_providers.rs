@@ -2,7 +2,10 @@
 
 use crate::command::command;
 use crate::far_provider::{FarProvider, assert_all_succeed, start_requests};
-use crate::rig::{app, begin, client_with, idle, replies, report, served, sized, until, usage_rows, waiting};
+use crate::rig::{
+    app, client_with, join_replies, report, sized_body, spawn_chat, upstream_prompts, usage_rows, wait_for_queued,
+    wait_until, wait_until_idle,
+};
 use serde_json::json;
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,7 +16,7 @@ use tokio::io::AsyncWriteExt;
 /// A delay of three times the validity period of an admission.
 pub(crate) const FAR: Duration = Duration::from_micros(3 * ledger::time::SEND_TIMEOUT_US);
 
-const OCEAN: Distance = Distance::ms(150).jitter_ms(10);
+const OVERSEAS: Distance = Distance::ms(150).jitter_ms(10);
 
 /// Sends `count` requests to a new gateway, and checks that each is sent once and that connections are reused.
 async fn check_load(version: HttpVersion, distance: Distance, has_proxy: bool, count: u32, interval: Duration) {
@@ -49,14 +52,14 @@ async fn distant_providers_serve_steady_traffic_and_bursts() {
     if std::env::var_os("ALL_DISTANCES").is_none() {
         let steady = Duration::from_millis(100);
         tokio::join!(
-            check_load(Http1, OCEAN, false, 20, steady),
+            check_load(Http1, OVERSEAS, false, 20, steady),
             check_load(Http1, Distance::ms(400), true, 20, Duration::ZERO),
             check_load(Http2, Distance::ms(400), false, 20, Duration::ZERO),
-            check_load(Http2, OCEAN, true, 20, steady),
+            check_load(Http2, OVERSEAS, true, 20, steady),
         );
         return;
     }
-    for distance in [OCEAN, Distance::ms(400).jitter_ms(20)] {
+    for distance in [OVERSEAS, Distance::ms(400).jitter_ms(20)] {
         for (version, has_proxy) in [(Http1, false), (Http1, true), (Http2, false), (Http2, true)] {
             for (count, interval_ms) in [(5, 1_000), (50, 100), (800, 5), (300, 0)] {
                 check_load(version, distance, has_proxy, count, Duration::from_millis(interval_ms)).await;
@@ -67,21 +70,21 @@ async fn distant_providers_serve_steady_traffic_and_bursts() {
 
 #[tokio::test]
 async fn a_slow_connection_does_not_make_a_request_exceed_its_own_limits() {
-    let provider = FarProvider::start(Http1, OCEAN, "keepalive_timeout 0;").await;
+    let provider = FarProvider::start(Http1, OVERSEAS, "keepalive_timeout 0;").await;
     let app = provider.gateway(|pool| pool.concurrent(2)).start().await.unwrap();
     let one_at_a_time = client_with(&app, json!({"name": "one", "concurrency": 1})).await;
     let one_per_minute = client_with(&app, json!({"name": "slow", "rpm": 1, "burst_requests": 1})).await;
     let small_burst = client_with(&app, json!({"name": "small", "tpm": 60, "burst_tokens": 10})).await;
     for client in [&one_at_a_time, &one_per_minute, &small_burst] {
         let request = assert_all_succeed(start_requests(client, 1, Duration::ZERO).await);
-        tokio::time::timeout(crate::rig::PATIENCE, request).await.unwrap();
+        tokio::time::timeout(crate::rig::TEST_TIMEOUT, request).await.unwrap();
     }
     assert_eq!((provider.upstream.stats().requests, provider.link.connections_opened()), (3, 3));
     // Both are admitted before they have connections, and one renewal waits for the rate limit.
     let burst_of_two = client_with(&app, json!({"name": "two", "rpm": 30, "burst_requests": 2})).await;
     assert_all_succeed(start_requests(&burst_of_two, 2, Duration::ZERO).await).await;
-    assert_eq!(one_per_minute.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "the limit still applies");
-    idle(&app.client).await;
+    assert_eq!(one_per_minute.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "the limit still applies");
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -94,23 +97,23 @@ async fn a_slow_connection_does_not_use_up_the_maximum_queue_time() {
 
 #[tokio::test]
 async fn a_request_larger_than_the_burst_pays_for_its_tokens_once() {
-    let provider = FarProvider::start(Http2, OCEAN, "").await;
+    let provider = FarProvider::start(Http2, OVERSEAS, "").await;
     // A second admission would have to wait 50 s for the first one's tokens, longer than the test's client does.
     let app = provider.gateway(|pool| pool.tokens_per_sec(100).burst_tokens(100)).start().await.unwrap();
-    let request = sized("m", &"x".repeat(5_000), 5_050);
-    let reply = tokio::time::timeout(crate::rig::PATIENCE, app.client.chat(&request)).await.unwrap().unwrap();
+    let request = sized_body("m", &"x".repeat(5_000), 5_050);
+    let reply = tokio::time::timeout(crate::rig::TEST_TIMEOUT, app.client.chat(&request)).await.unwrap().unwrap();
     assert_eq!(reply.status, 200, "{}", reply.json());
 }
 
 #[tokio::test]
 async fn queued_requests_of_many_keys_hold_no_connections() {
-    let provider = FarProvider::start(Http1, OCEAN, "").await;
+    let provider = FarProvider::start(Http1, OVERSEAS, "").await;
     let app = provider.gateway(|pool| pool.concurrent(4)).start().await.unwrap();
     let mut clients = Vec::new();
     for number in 0..20 {
         clients.push(client_with(&app, json!({"name": format!("key-{number}")})).await);
     }
-    let requests = clients.iter().cycle().take(60).map(|client| begin(client, sized("m", "x", 50), &[]));
+    let requests = clients.iter().cycle().take(60).map(|client| spawn_chat(client, sized_body("m", "x", 50), &[]));
     assert_all_succeed(requests.collect()).await;
     assert!(provider.link.connections_opened() <= 8, "{} connections", provider.link.connections_opened());
     assert!(provider.upstream.stats().peak_in_flight <= 4);
@@ -119,27 +122,27 @@ async fn queued_requests_of_many_keys_hold_no_connections() {
 #[tokio::test]
 async fn a_request_that_waited_for_its_connection_keeps_its_place_in_the_queue() {
     // No connection is reused.
-    let provider = FarProvider::start(Http1, OCEAN, "keepalive_timeout 0;").await;
+    let provider = FarProvider::start(Http1, OVERSEAS, "keepalive_timeout 0;").await;
     let upstream = &provider.upstream;
     upstream.set(Reply::tokens(2).held());
     let app = provider.gateway(|pool| pool.rps(100).concurrent(1)).start().await.unwrap();
-    let mut pending = vec![begin(&app.client, sized("m", "0", 50), &[])];
-    until(async || upstream.stats().requests == 1).await;
+    let mut pending = vec![spawn_chat(&app.client, sized_body("m", "0", 50), &[])];
+    wait_until(async || upstream.stats().requests == 1).await;
     for number in 1..6 {
-        pending.push(begin(&app.client, sized("m", &number.to_string(), 50), &[]));
-        waiting(&app.client, number).await;
+        pending.push(spawn_chat(&app.client, sized_body("m", &number.to_string(), 50), &[]));
+        wait_for_queued(&app.client, number).await;
     }
     upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    assert_eq!(served(upstream), ["0", "1", "2", "3", "4", "5"]);
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert_eq!(upstream_prompts(upstream), ["0", "1", "2", "3", "4", "5"]);
 }
 
 #[tokio::test]
 async fn a_connection_outlives_the_client_that_caused_it_to_open() {
     let provider = FarProvider::start(Http1, Distance::ms(400), "").await;
     let app = provider.gateway(|pool| pool).start().await.unwrap();
-    let abandoned = begin(&app.client, sized("m", "abandoned", 50), &[]);
-    until(async || provider.link.connections_opened() == 1).await;
+    let abandoned = spawn_chat(&app.client, sized_body("m", "abandoned", 50), &[]);
+    wait_until(async || provider.link.connections_opened() == 1).await;
     abandoned.abort();
     // No metric shows that the handshake has completed. A request that arrives earlier waits for the same connection.
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -152,9 +155,9 @@ async fn the_connect_timeout_fails_a_request_without_charging_it() {
     let provider = FarProvider::start(Http1, Distance::ms(2_000), "").await;
     let app =
         provider.gateway(|pool| pool.concurrent(1)).set("upstream.connect_timeout_ms", 500).start().await.unwrap();
-    let reply = app.client.chat(&sized("m", "x", 50)).await.unwrap();
+    let reply = app.client.chat(&sized_body("m", "x", 50)).await.unwrap();
     assert_eq!((reply.status, reply.error_code().as_str()), (502, "upstream_unreachable"));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert_eq!(usage_rows(&app.client, 0).await.len(), 0);
 }
 
@@ -165,7 +168,7 @@ async fn no_proxy_exempts_a_host_from_the_configured_proxy() {
     for (no_proxy, status) in [("example.com", 502), ("example.com,127.0.0.0/8", 200)] {
         let gateway = provider.gateway(|pool| pool).set("upstream.proxy", unreachable_proxy.clone());
         let app = gateway.env("NO_PROXY", no_proxy).start().await.unwrap();
-        assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, status, "NO_PROXY={no_proxy}");
+        assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, status, "NO_PROXY={no_proxy}");
     }
 }
 
@@ -189,7 +192,7 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
         app.upstream.set(rejecting(rejected_key));
         app.upstream.clear();
         for _ in 0..3 {
-            let reply = app.client.chat(&sized("m", "x", 50)).await.unwrap();
+            let reply = app.client.chat(&sized_body("m", "x", 50)).await.unwrap();
             assert_eq!(reply.status, 200, "{rejected_key}: {}", reply.json());
         }
         assert_eq!(app.upstream.stats().requests, 4, "{rejected_key} is tried once");

@@ -1,7 +1,7 @@
 //! PostgreSQL and Redis at the largest supported distance, with TLS and authentication, as managed services are used.
 
-use crate::rig::{PATIENCE, app, until};
-use crate::stores::{ask, lookups, new_key};
+use crate::rig::{TEST_TIMEOUT, app, wait_until};
+use crate::stores::{lookups, new_key, send_chat};
 use futures_util::future::join_all;
 use reqwest::Method;
 use support::{Distance, Link, PostgresServer, RedisServer, TestApp, TestCa};
@@ -36,7 +36,7 @@ impl ManagedPostgres {
 
 /// Creates keys concurrently, which needs new database connections, and sends a request with each.
 async fn create_and_use_keys(app: &TestApp, prefix: &str) {
-    let uses = (0..3).map(async |number| ask(&new_key(app, &format!("{prefix}{number}")).await).await.status);
+    let uses = (0..3).map(async |number| send_chat(&new_key(app, &format!("{prefix}{number}")).await).await.status);
     assert_eq!(join_all(uses).await, [200; 3]);
 }
 
@@ -68,10 +68,10 @@ async fn a_distant_postgres_is_up_until_it_really_fails() {
 
     // Without the breaker, this request would hang for as long as the link is cut.
     postgres.link.set_cut(true);
-    assert_eq!(tokio::time::timeout(PATIENCE, list_keys_status(&app)).await, Ok(503));
+    assert_eq!(tokio::time::timeout(TEST_TIMEOUT, list_keys_status(&app)).await, Ok(503));
     assert!(app.gateway.log()[log_start..].contains("no response to a probe"));
     postgres.link.set_cut(false);
-    until(async || list_keys_status(&app).await == 200).await;
+    wait_until(async || list_keys_status(&app).await == 200).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -83,12 +83,12 @@ async fn a_distant_redis_is_up_until_it_really_fails() {
     let url = redis.url().replace(&format!(":{}?", redis.address().port()), &format!(":{}?", link.address().port()));
     let app = app().pool("m", |pool| pool).set("identity.redis_url", url).set("identity.cached_keys", 1);
     let app = app.start().await.unwrap();
-    until(async || app.gateway.log().matches(MARKED_UP).count() == 2).await;
+    wait_until(async || app.gateway.log().matches(MARKED_UP).count() == 2).await;
     let first = new_key(&app, "first").await;
-    assert_eq!(ask(&first).await.status, 200);
+    assert_eq!(send_chat(&first).await.status, 200);
     create_and_use_keys(&app, "other").await;
-    until(async || redis.keys().unwrap() == 4).await;
-    assert_eq!(ask(&first).await.status, 200);
+    wait_until(async || redis.keys().unwrap() == 4).await;
+    assert_eq!(send_chat(&first).await.status, 200);
     assert_eq!(lookups(&app.client, "redis", "hit").await, 1.0);
     assert!(!app.gateway.log().contains(MARKED_DOWN), "{}", app.gateway.log());
     assert_eq!(link.connections_opened(), 1);
@@ -96,5 +96,5 @@ async fn a_distant_redis_is_up_until_it_really_fails() {
     link.blackhole_open_connections();
     create_and_use_keys(&app, "outage").await;
     assert!(app.gateway.log().contains(MARKED_DOWN));
-    until(async || app.gateway.log().rsplit(MARKED_DOWN).next().unwrap().contains(MARKED_UP)).await;
+    wait_until(async || app.gateway.log().rsplit(MARKED_DOWN).next().unwrap().contains(MARKED_UP)).await;
 }

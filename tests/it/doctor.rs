@@ -1,7 +1,7 @@
 //! Tests which issue `gateway doctor` reports first when something is wrong.
 
-use crate::command::{gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, begin, client_with, sized};
+use crate::command::{gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, sized_body, spawn_chat};
 use crate::stores::{Stores, new_key};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
@@ -10,12 +10,12 @@ use std::time::Duration;
 use support::{ClusterBuilder, Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script};
 
 /// Waits until the first issue that `gateway doctor` reports is of type `kind`, and returns that issue.
-pub(crate) async fn says_first(node: &GatewayProcess, kind: &str) -> Value {
+pub(crate) async fn wait_for_first_issue(node: &GatewayProcess, kind: &str) -> Value {
     let mut last = String::new();
     let poll = async {
         loop {
             let output = gateway(node, &["doctor", "--output", "json"]).await;
-            last = said(&output);
+            last = output_text(&output);
             let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             if found[0]["kind"] == kind {
                 assert_eq!(output.status.code(), Some(3));
@@ -24,37 +24,37 @@ pub(crate) async fn says_first(node: &GatewayProcess, kind: &str) -> Value {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let found = tokio::time::timeout(PATIENCE, poll).await;
+    let found = tokio::time::timeout(TEST_TIMEOUT, poll).await;
     found.unwrap_or_else(|_| panic!("{kind} was never the first issue: {last}"))
 }
 
-async fn ask(client: &GatewayClient) -> u16 {
-    client.chat(&sized("m", "x", 50)).await.unwrap().status
+async fn chat_status(client: &GatewayClient) -> u16 {
+    client.chat(&sized_body("m", "x", 50)).await.unwrap().status
 }
 
 #[tokio::test]
 async fn a_healthy_cluster_has_no_findings() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    assert_eq!(ask(&app.client).await, 200);
+    assert_eq!(chat_status(&app.client).await, 200);
     let output = gateway(&app.gateway, &["doctor"]).await;
-    assert_eq!((output.status.code(), said(&output).trim()), (Some(0), "No active issues."));
+    assert_eq!((output.status.code(), output_text(&output).trim()), (Some(0), "No active issues."));
 }
 
 #[tokio::test]
 async fn a_disk_with_less_free_space_than_the_threshold_is_reported() {
     let app = app().pool("m", |pool| pool).set("usage.low_disk_percent", 100).start().await.unwrap();
-    let found = says_first(&app.gateway, "disk_nearly_full").await;
+    let found = wait_for_first_issue(&app.gateway, "disk_nearly_full").await;
     assert_eq!(found["severity"], "warning", "{found}");
-    assert_eq!(ask(&app.client).await, 200);
+    assert_eq!(chat_status(&app.client).await, 200);
 }
 
 #[tokio::test]
 async fn a_failing_provider_is_reported_with_its_cause() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 3).script(Reply::status(503)).start().await.unwrap();
     for _ in 0..4 {
-        assert_ne!(ask(&app.client).await, 200);
+        assert_ne!(chat_status(&app.client).await, 200);
     }
-    let found = says_first(&app.gateway, "provider_down").await;
+    let found = wait_for_first_issue(&app.gateway, "provider_down").await;
     let text = found.to_string();
     assert!(text.contains("HTTP status 503") && text.contains("gateway model explain m"), "{text}");
     let metrics = app.client.metrics().await.unwrap();
@@ -73,12 +73,12 @@ async fn a_failing_provider_is_reported_with_its_cause() {
 async fn a_failing_provider_is_reported_even_with_circuits_disabled() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 0).script(Reply::status(503)).start().await.unwrap();
     for _ in 0..5 {
-        assert_ne!(ask(&app.client).await, 200);
+        assert_ne!(chat_status(&app.client).await, 200);
     }
-    let found = says_first(&app.gateway, "provider_down").await.to_string();
+    let found = wait_for_first_issue(&app.gateway, "provider_down").await.to_string();
     assert!(found.contains(r#"All recent requests to target \"m\" failed. Last error: HTTP status 503"#), "{found}");
     app.upstream.set(Reply::tokens(1));
-    assert_eq!(ask(&app.client).await, 200);
+    assert_eq!(chat_status(&app.client).await, 200);
     assert_eq!(gateway(&app.gateway, &["doctor"]).await.status.code(), Some(0));
 }
 
@@ -86,9 +86,9 @@ async fn a_failing_provider_is_reported_even_with_circuits_disabled() {
 async fn a_provider_that_rejects_its_api_key_is_reported_as_needing_a_new_one() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 3).script(Reply::status(401)).start().await.unwrap();
     for _ in 0..3 {
-        assert_eq!(ask(&app.client).await, 502);
+        assert_eq!(chat_status(&app.client).await, 502);
     }
-    let found = says_first(&app.gateway, "provider_down").await.to_string();
+    let found = wait_for_first_issue(&app.gateway, "provider_down").await.to_string();
     assert!(found.contains("rejects the API key. Replace the key with `gateway model target key set "), "{found}");
 }
 
@@ -96,12 +96,12 @@ async fn a_provider_that_rejects_its_api_key_is_reported_as_needing_a_new_one() 
 async fn an_unusually_slow_provider_is_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for _ in 0..100 {
-        assert_eq!(ask(&app.client).await, 200);
+        assert_eq!(chat_status(&app.client).await, 200);
     }
     app.upstream.set(Script::from(Reply::default().head_delay(Duration::from_secs(2))));
-    let slow: Vec<_> = (0..12).map(|_| begin(&app.client, sized("m", "x", 50), &[])).collect();
-    crate::rig::replies(slow).await;
-    let found = says_first(&app.gateway, "provider_slow").await.to_string();
+    let slow: Vec<_> = (0..12).map(|_| spawn_chat(&app.client, sized_body("m", "x", 50), &[])).collect();
+    crate::rig::join_replies(slow).await;
+    let found = wait_for_first_issue(&app.gateway, "provider_slow").await.to_string();
     assert!(!found.contains("circuit open"), "this would leave the model without a target: {found}");
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.sum("tokligence_upstream_first_byte_seconds_count", &[]), 112.0);
@@ -113,10 +113,10 @@ async fn a_database_outage_is_reported_first() {
     let app = stores.app().start().await.unwrap();
     new_key(&app, "known").await;
     stores.postgres.kill().unwrap();
-    says_first(&app.gateway, "database_down").await;
+    wait_for_first_issue(&app.gateway, "database_down").await;
     let keys = gateway(&app.gateway, &["key", "list"]).await;
-    assert_eq!(keys.status.code(), Some(3), "{}", said(&keys));
-    assert!(said(&keys).contains("The database is unavailable. Try again later."), "{}", said(&keys));
+    assert_eq!(keys.status.code(), Some(3), "{}", output_text(&keys));
+    assert!(output_text(&keys).contains("The database is unavailable. Try again later."), "{}", output_text(&keys));
 }
 
 #[tokio::test]
@@ -125,17 +125,17 @@ async fn a_full_redis_is_reported_even_though_it_responds() {
     let app = stores.app().start().await.unwrap();
     new_key(&app, "first").await;
     stores.redis.fill().unwrap();
-    assert_eq!(ask(&new_key(&app, "second").await).await, 200);
-    says_first(&app.gateway, "redis_down").await;
+    assert_eq!(chat_status(&new_key(&app, "second").await).await, 200);
+    wait_for_first_issue(&app.gateway, "redis_down").await;
 }
 
 #[tokio::test]
 async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    crate::user_management::done(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
+    crate::user_management::run_line_json(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
     let client = client_with(&app, json!({ "name": "of core", "team": "core" })).await;
-    assert_eq!([ask(&client).await, ask(&client).await], [200, 429]);
-    let found = says_first(&app.gateway, "limit_reached").await.to_string();
+    assert_eq!([chat_status(&client).await, chat_status(&client).await], [200, 429]);
+    let found = wait_for_first_issue(&app.gateway, "limit_reached").await.to_string();
     assert!(
         found.contains(r#"Team \"core\" has reached a rate limit"#) && found.contains("gateway why KEY"),
         "{found}"
@@ -143,18 +143,22 @@ async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
 
     let looping = client_with(&app, json!({ "name": "looping", "models": ["other"] })).await;
     for _ in 0..25 {
-        assert_eq!(ask(&looping).await, 403);
+        assert_eq!(chat_status(&looping).await, 403);
     }
     let all = gateway(&app.gateway, &["doctor"]).await;
-    assert!(said(&all).contains("Key \"looping\" keeps sending requests that are rejected"), "{}", said(&all));
-    let of_key = crate::user_management::done(&app, &["refusals", "--key", "looping", "--last", "100"]).await;
+    assert!(
+        output_text(&all).contains("Key \"looping\" keeps sending requests that are rejected"),
+        "{}",
+        output_text(&all)
+    );
+    let of_key = crate::user_management::run_line_json(&app, &["refusals", "--key", "looping", "--last", "100"]).await;
     assert_eq!((of_key.as_array().unwrap().len(), &of_key[0]["reason"]), (25, &json!("model_not_allowed")));
     let id = of_key[0]["id"].as_str().unwrap();
-    assert_eq!(crate::user_management::done(&app, &["refusals", id]).await.as_array().unwrap().len(), 1);
-    let of_team = crate::user_management::done(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
+    assert_eq!(crate::user_management::run_line_json(&app, &["refusals", id]).await.as_array().unwrap().len(), 1);
+    let of_team = crate::user_management::run_line_json(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
     assert_eq!(of_team[0]["limit_of"], "team:core");
     let log = || app.gateway.log();
-    crate::rig::until(async || log().contains("requests were rejected")).await;
+    crate::rig::wait_until(async || log().contains("requests were rejected")).await;
     assert!(log().lines().filter(|line| line.contains("requests were rejected")).count() <= 2, "{}", log());
 }
 
@@ -163,10 +167,10 @@ async fn missing_nodes_are_reported_and_then_the_loss_of_the_majority() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     crate::diagnostics::assert_an_isolated_node_is_named_from_both_sides(&cluster, 3).await;
     cluster.nodes[2].kill9().await.unwrap();
-    let found = says_first(&cluster.nodes[0], "node_down").await.to_string();
+    let found = wait_for_first_issue(&cluster.nodes[0], "node_down").await.to_string();
     assert!(found.contains("Node 3") && found.contains("gateway cluster remove 3"), "{found}");
     cluster.nodes[1].kill9().await.unwrap();
-    says_first(&cluster.nodes[0], "not_ready").await;
+    wait_for_first_issue(&cluster.nodes[0], "not_ready").await;
     let health = crate::diagnostics::health(&cluster.clients[0]).await;
     assert_eq!((&health["status"], &health["degraded"]), (&json!("not_ready"), &json!("scheduling_fail_closed")));
 }
@@ -199,7 +203,7 @@ async fn a_full_disk_is_reported_by_the_affected_node() {
         .and_then(|mut file| std::io::Write::write_all(&mut file, &[b'x'; 65_536]))
         .is_ok()
     {}
-    says_first(&node, "disk_full").await;
+    wait_for_first_issue(&node, "disk_full").await;
 }
 
 #[tokio::test]
@@ -207,14 +211,14 @@ async fn every_node_reports_why_a_provider_is_unavailable() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("circuit.failures", 3);
     let cluster = cluster.script(Reply::status(503)).start().await.unwrap();
     for _ in 0..4 {
-        assert_ne!(ask(&cluster.clients[0]).await, 200);
+        assert_ne!(chat_status(&cluster.clients[0]).await, 200);
     }
     for node in &cluster.nodes {
-        let found = says_first(node, "provider_down").await.to_string();
+        let found = wait_for_first_issue(node, "provider_down").await.to_string();
         assert!(found.contains("HTTP status 503") && !found.contains("operator"), "{found}");
     }
-    crate::command::done(&cluster.nodes[0], &["circuit", "open", "m"]).await;
-    let found = says_first(&cluster.nodes[2], "provider_down").await.to_string();
+    crate::command::cli_json(&cluster.nodes[0], &["circuit", "open", "m"]).await;
+    let found = wait_for_first_issue(&cluster.nodes[2], "provider_down").await.to_string();
     assert!(
         found.contains("an operator opened its circuit breaker") && found.contains("gateway model circuit close m"),
         "{found}"
@@ -225,22 +229,26 @@ async fn every_node_reports_why_a_provider_is_unavailable() {
 async fn a_saturated_model_is_reported_with_its_binding_limit_and_clients_are_not_blamed() {
     let app = app().pool("slim", |pool| pool.rps(1)).pool("wide", |pool| pool).set("scheduling.queue_timeout_ms", 500);
     let app = app.start().await.unwrap();
-    let waiting =
-        async || crate::rig::replies((0..15).map(|_| begin(&app.client, sized("slim", "x", 50), &[])).collect()).await;
+    let waiting = async || {
+        crate::rig::join_replies((0..15).map(|_| spawn_chat(&app.client, sized_body("slim", "x", 50), &[])).collect())
+            .await
+    };
     for _ in 0..2 {
         assert!(waiting().await.iter().filter(|reply| reply.status == 429).count() >= 10);
     }
     let more: Vec<_> = (0..15)
-        .map(|_| begin(&app.client, sized("slim", "x", 50), &[("x-tokligence-timeout-ms", "8000".to_owned())]))
+        .map(|_| {
+            spawn_chat(&app.client, sized_body("slim", "x", 50), &[("x-tokligence-timeout-ms", "8000".to_owned())])
+        })
         .collect();
-    let found = says_first(&app.gateway, "capacity_full").await.to_string();
+    let found = wait_for_first_issue(&app.gateway, "capacity_full").await.to_string();
     assert!(
         found.contains(r#"Model \"slim\" has "#)
             && found.contains("in its queue: its request rate limit has been reached")
             && found.contains("model limits update slim --rps"),
         "{found}"
     );
-    let all = said(&gateway(&app.gateway, &["doctor"]).await);
+    let all = output_text(&gateway(&app.gateway, &["doctor"]).await);
     assert!(!all.contains("client_loops"), "{all}");
     more.iter().for_each(tokio::task::JoinHandle::abort);
 }
@@ -249,7 +257,7 @@ async fn a_saturated_model_is_reported_with_its_binding_limit_and_clients_are_no
 async fn a_failed_request_is_found_by_the_id_that_its_client_received() {
     let failed = Reply::status(500).header("x-request-id", "req_of-the-provider");
     let app = app().pool("m", |pool| pool).script(failed).start().await.unwrap();
-    let reply = app.client.chat(&sized("m", "x", 50)).await.unwrap();
+    let reply = app.client.chat(&sized_body("m", "x", 50)).await.unwrap();
     assert_eq!(reply.header("x-tokligence-provider-request-id"), "req_of-the-provider");
     let id = reply.header("x-request-id").to_owned();
     let log = app.gateway.log();
@@ -257,9 +265,9 @@ async fn a_failed_request_is_found_by_the_id_that_its_client_received() {
     assert!(line.contains("req_of-the-provider") && line.contains("500"), "{line}");
     let rows = crate::rig::usage_rows(&app.client, 1).await;
     let row = rows.iter().find(|row| row["request_id"] == *id).unwrap();
-    let shown = said(&gateway(&app.gateway, &["usage", "show", &id]).await);
+    let shown = output_text(&gateway(&app.gateway, &["usage", "show", &id]).await);
     assert!(shown.contains("upstream error") && shown.contains("req_of-the-provider"), "{shown}");
-    let unknown = said(&gateway(&app.gateway, &["usage", "show", "req_1"]).await);
+    let unknown = output_text(&gateway(&app.gateway, &["usage", "show", "req_1"]).await);
     assert!(unknown.contains("gateway why req_1"), "{unknown}");
     assert_eq!(
         (&row["provider_request_id"], &row["status"]),
@@ -275,17 +283,17 @@ async fn a_second_cluster_on_one_database_is_rejected_before_it_serves() {
     let first = stores.app().start().await.unwrap();
     let rejected = stores.app().start().await.err().map(|error| format!("{error:?}")).unwrap_or_default();
     assert!(rejected.contains("is running and uses the same database"), "{rejected}");
-    assert_eq!(ask(&first.client).await, 200);
+    assert_eq!(chat_status(&first.client).await, 200);
     assert_eq!(gateway(&first.gateway, &["doctor"]).await.status.code(), Some(0));
 }
 
 #[tokio::test]
 async fn a_drained_node_is_distinguished_from_one_that_cannot_reach_its_peers() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
-    crate::command::done(&cluster.nodes[0], &["cluster", "drain", "2"]).await;
-    let found = says_first(&cluster.nodes[1], "not_ready").await;
+    crate::command::cli_json(&cluster.nodes[0], &["cluster", "drain", "2"]).await;
+    let found = wait_for_first_issue(&cluster.nodes[1], "not_ready").await;
     assert!(found["next"].as_str().unwrap().contains("gateway cluster drain 2 --undo"), "{found}");
     assert_eq!(found["severity"], "warning", "a drained node rejects no requests");
-    crate::command::done(&cluster.nodes[0], &["cluster", "drain", "2", "--undo"]).await;
-    crate::rig::until(async || gateway(&cluster.nodes[1], &["doctor"]).await.status.code() == Some(0)).await;
+    crate::command::cli_json(&cluster.nodes[0], &["cluster", "drain", "2", "--undo"]).await;
+    crate::rig::wait_until(async || gateway(&cluster.nodes[1], &["doctor"]).await.status.code() == Some(0)).await;
 }

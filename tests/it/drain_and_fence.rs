@@ -1,11 +1,11 @@
 //! Tests draining a running node and fencing a dead node.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, begin, replies, sized, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, join_replies, sized_body, spawn_chat, wait_until};
 use serde_json::Value;
 use support::{ClusterBuilder, GatewayClient, Reply};
 
-fn part(status: &Value, id: u64) -> Option<&str> {
+fn participation(status: &Value, id: u64) -> Option<&str> {
     status["nodes"].as_array().unwrap().iter().find(|node| node["id"] == id)?["part"].as_str()
 }
 
@@ -20,40 +20,40 @@ async fn a_drained_node_finishes_requests_transfers_leadership_and_leaves_withou
     let leader = cluster.leader().await.unwrap();
     let leader_client = cluster.clients[leader - 1].clone();
     let other = cluster.clients[leader % 3].clone();
-    let running: Vec<_> = (0..3).map(|_| begin(&leader_client, sized("m", "x", 50), &[])).collect();
-    until(async || cluster.upstream.stats().in_flight == 3).await;
+    let running: Vec<_> = (0..3).map(|_| spawn_chat(&leader_client, sized_body("m", "x", 50), &[])).collect();
+    wait_until(async || cluster.upstream.stats().in_flight == 3).await;
 
     let id = leader.to_string();
     let at = &cluster.nodes[leader % 3];
     // The command waits for running requests, and reports when the wait times out.
     let begun = gateway(at, &["cluster", "drain", &id, "--wait", "300ms"]).await;
-    assert_eq!(begun.status.code(), Some(3), "{}", said(&begun));
-    assert!(said(&begun).contains("up, draining"), "{}", said(&begun));
-    until(async || !is_ready(&leader_client).await).await;
+    assert_eq!(begun.status.code(), Some(3), "{}", output_text(&begun));
+    assert!(output_text(&begun).contains("up, draining"), "{}", output_text(&begun));
+    wait_until(async || !is_ready(&leader_client).await).await;
     // Requests that still reach the node are served, and the cluster-wide limit of 6 concurrent requests holds.
-    let late = begin(&leader_client, sized("m", "late", 50), &[]);
-    until(async || cluster.upstream.stats().in_flight == 4).await;
+    let late = spawn_chat(&leader_client, sized_body("m", "late", 50), &[]);
+    wait_until(async || cluster.upstream.stats().in_flight == 4).await;
     cluster.upstream.release(4);
-    assert!(replies(running).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(running).await.iter().all(|reply| reply.status == 200));
     assert_eq!(late.await.unwrap().status, 200);
 
-    let drained = done(at, &["cluster", "drain", &id]).await;
-    assert_eq!(part(&drained, leader as u64), Some("drained"));
+    let drained = cli_json(at, &["cluster", "drain", &id]).await;
+    assert_eq!(participation(&drained, leader as u64), Some("drained"));
     assert_ne!(drained["leader_id"], leader as u64);
     // A drain can be undone.
-    let back = done(at, &["cluster", "drain", &id, "--undo"]).await;
-    assert_eq!(part(&back, leader as u64), None);
-    until(async || is_ready(&leader_client).await).await;
+    let back = cli_json(at, &["cluster", "drain", &id, "--undo"]).await;
+    assert_eq!(participation(&back, leader as u64), None);
+    wait_until(async || is_ready(&leader_client).await).await;
 
-    done(at, &["cluster", "drain", &id]).await;
-    let removed = done(at, &["cluster", "remove", &id, "--yes"]).await;
+    cli_json(at, &["cluster", "drain", &id]).await;
+    let removed = cli_json(at, &["cluster", "remove", &id, "--yes"]).await;
     assert_eq!(removed["nodes"].as_array().unwrap().len(), 2);
     cluster.nodes[leader - 1].kill9().await.unwrap();
     // The full limit is still available.
-    let all: Vec<_> = (0..7).map(|_| begin(&other, sized("m", "x", 50), &[])).collect();
-    until(async || cluster.upstream.stats().in_flight == 6).await;
+    let all: Vec<_> = (0..7).map(|_| spawn_chat(&other, sized_body("m", "x", 50), &[])).collect();
+    wait_until(async || cluster.upstream.stats().in_flight == 6).await;
     cluster.upstream.release(7);
-    assert!(replies(all).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(all).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 6);
 }
 
@@ -66,38 +66,42 @@ async fn fencing_a_dead_node_immediately_releases_its_permits_and_share() {
         client.admin(reqwest::Method::GET, "/pools/m", None).await.unwrap().1["own_share"]["concurrent"].as_u64()
     };
     for client in &cluster.clients {
-        until(async || owns(client).await == Some(2)).await;
+        wait_until(async || owns(client).await == Some(2)).await;
     }
-    let dead = begin(&cluster.clients[2], sized("m", "x", 50), &[]);
-    until(async || cluster.upstream.stats().in_flight == 1).await;
+    let dead = spawn_chat(&cluster.clients[2], sized_body("m", "x", 50), &[]);
+    wait_until(async || cluster.upstream.stats().in_flight == 1).await;
 
     let fence = ["cluster", "fence", "3"];
     let alive = gateway(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
-    assert_eq!(alive.status.code(), Some(6), "{}", said(&alive));
-    assert!(said(&alive).contains("Node 3 is still running. Fencing releases the capacity"), "{}", said(&alive));
+    assert_eq!(alive.status.code(), Some(6), "{}", output_text(&alive));
+    assert!(
+        output_text(&alive).contains("Node 3 is still running. Fencing releases the capacity"),
+        "{}",
+        output_text(&alive)
+    );
     cluster.nodes[2].kill9().await.unwrap();
     dead.abort();
     cluster.leader().await.unwrap();
-    until(async || cluster.upstream.stats().in_flight == 0).await;
+    wait_until(async || cluster.upstream.stats().in_flight == 0).await;
     // The command fails without a typed confirmation of the node's name.
     let unconfirmed = gateway(&cluster.nodes[0], &fence).await;
-    assert_eq!(unconfirmed.status.code(), Some(1), "{}", said(&unconfirmed));
+    assert_eq!(unconfirmed.status.code(), Some(1), "{}", output_text(&unconfirmed));
     assert!(
-        said(&unconfirmed).contains("its process and its upstream requests have stopped"),
+        output_text(&unconfirmed).contains("its process and its upstream requests have stopped"),
         "{}",
-        said(&unconfirmed)
+        output_text(&unconfirmed)
     );
 
-    let fenced = done(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
-    assert_eq!(part(&fenced, 3), Some("fenced"));
-    done(&cluster.nodes[1], &["cluster", "remove", "3", "--yes"]).await;
+    let fenced = cli_json(&cluster.nodes[0], &[&fence[..], &["--yes"]].concat()).await;
+    assert_eq!(participation(&fenced, 3), Some("fenced"));
+    cli_json(&cluster.nodes[1], &["cluster", "remove", "3", "--yes"]).await;
     // The surviving nodes get all nine permits, although the dead node owned two and held one for another ten minutes.
     let both = [&cluster.clients[0], &cluster.clients[1]];
-    until(async || owns(both[0]).await == Some(3) && owns(both[1]).await == Some(3)).await;
-    let all: Vec<_> = (0..10).map(|number| begin(both[number % 2], sized("m", "x", 50), &[])).collect();
-    until(async || cluster.upstream.stats().in_flight == 9).await;
+    wait_until(async || owns(both[0]).await == Some(3) && owns(both[1]).await == Some(3)).await;
+    let all: Vec<_> = (0..10).map(|number| spawn_chat(both[number % 2], sized_body("m", "x", 50), &[])).collect();
+    wait_until(async || cluster.upstream.stats().in_flight == 9).await;
     cluster.upstream.release(10);
-    assert!(replies(all).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(all).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 9);
 }
 
@@ -105,15 +109,15 @@ async fn fencing_a_dead_node_immediately_releases_its_permits_and_share() {
 async fn a_process_fenced_while_paused_exits_when_it_is_notified() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(100)).start().await.unwrap();
     cluster.nodes[2].pause().unwrap();
-    let leader = async || done(&cluster.nodes[0], &["top", "--once"]).await["cluster"]["leader_id"].as_u64();
-    until(async || matches!(leader().await, Some(1 | 2))).await;
-    done(&cluster.nodes[0], &["cluster", "fence", "3", "--yes", "--timeout", "20s"]).await;
+    let leader = async || cli_json(&cluster.nodes[0], &["top", "--once"]).await["cluster"]["leader_id"].as_u64();
+    wait_until(async || matches!(leader().await, Some(1 | 2))).await;
+    cli_json(&cluster.nodes[0], &["cluster", "fence", "3", "--yes", "--timeout", "20s"]).await;
     cluster.nodes[2].resume().unwrap();
-    let ended = cluster.nodes[2].wait_exit(PATIENCE).await.unwrap();
+    let ended = cluster.nodes[2].wait_exit(TEST_TIMEOUT).await.unwrap();
     assert_eq!(ended.code(), Some(1));
     assert!(cluster.nodes[2].log().contains("this process was fenced"), "{}", cluster.nodes[2].log());
     // A new process participates in the cluster as before.
     cluster.restart(3).await.unwrap();
-    until(async || cluster.clients[2].chat(&sized("m", "x", 50)).await.unwrap().status == 200).await;
-    assert_eq!(part(&done(&cluster.nodes[0], &["cluster", "status"]).await, 3), None);
+    wait_until(async || cluster.clients[2].chat(&sized_body("m", "x", 50)).await.unwrap().status == 200).await;
+    assert_eq!(participation(&cli_json(&cluster.nodes[0], &["cluster", "status"]).await, 3), None);
 }

@@ -1,8 +1,8 @@
 //! Tests that secrets at rest are encrypted with one key that can be rotated, and that a backup can be restored with
 //! only its passphrase.
 
-use crate::command::{GATEWAY, done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
+use crate::command::{GATEWAY, cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -22,8 +22,8 @@ fn files_containing(folder: &Path, text: &str) -> Vec<String> {
     found
 }
 
-async fn kept_answer(client: &GatewayClient) -> (String, String) {
-    let reply = client.chat_with(&sized("m", "x", 40), &[("idempotency-key", "once")]).await.unwrap();
+async fn idempotent_response(client: &GatewayClient) -> (String, String) {
+    let reply = client.chat_with(&sized_body("m", "x", 40), &[("idempotency-key", "once")]).await.unwrap();
     assert_eq!(reply.status, 200, "{}", reply.json());
     (reply.header("x-tokligence-replay-of").to_owned(), reply.json()["id"].to_string())
 }
@@ -36,9 +36,9 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     let url = app.upstream.base_url();
     let key = app.gateway.data_dir().with_extension("sk");
     std::fs::write(&key, "sk-hunter2").unwrap();
-    done(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", key.to_str().unwrap()]).await;
-    done(&app.gateway, &["target", "key", "set", "m", "--untested", "--key-file", key.to_str().unwrap()]).await;
-    let (replayed, first) = kept_answer(&app.client).await;
+    cli_json(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", key.to_str().unwrap()]).await;
+    cli_json(&app.gateway, &["target", "key", "set", "m", "--untested", "--key-file", key.to_str().unwrap()]).await;
+    let (replayed, first) = idempotent_response(&app.client).await;
     assert_eq!(replayed, "");
     let body = json!({ "model": "m", "input": "hello", "store": true });
     let created = app.client.request(Method::POST, "/v1/responses").json(&body).send().await.unwrap();
@@ -56,19 +56,19 @@ async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated(
     app.gateway.set_config(both);
     app.gateway.restart().await.unwrap();
     let client = GatewayClient::new(&app.gateway.base_url(), app.client.key(), app.client.admin_key());
-    let (replayed, again) = kept_answer(&client).await;
+    let (replayed, again) = idempotent_response(&client).await;
     assert!(replayed.starts_with("req_") && again == first, "{replayed}");
     let path = format!("/v1/responses/{}", created["id"].as_str().unwrap());
     let read: Value = client.request(Method::GET, &path).send().await.unwrap().json().await.unwrap();
     assert!(read.to_string().contains("what nobody else is to read"), "{read}");
-    assert_eq!(client.chat(&sized("own", "x", 40)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("own", "x", 40)).await.unwrap().status, 200);
     let sent = app.upstream.calls().last().unwrap().header("authorization").unwrap().to_owned();
     assert_eq!(sent, "Bearer sk-hunter2");
 
     // Stored settings are re-encrypted, so the previous key is needed only for responses and conversations.
     app.gateway.set_config(config.set("seal.key", "another key of sixteen"));
     app.gateway.restart().await.unwrap();
-    assert!(said(&gateway(&app.gateway, &["model", "list"]).await).contains("own"));
+    assert!(output_text(&gateway(&app.gateway, &["model", "list"]).await).contains("own"));
 }
 
 #[tokio::test]
@@ -79,9 +79,9 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     let at = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(at("sk"), "sk-hunter2").unwrap();
     std::fs::write(at("passphrase"), "correct horse battery staple\n").unwrap();
-    done(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", &at("sk")]).await;
+    cli_json(&app.gateway, &["model", "add", "own", "--url", &url, "--key-file", &at("sk")]).await;
     let seals = ["--passphrase-file", &at("passphrase")];
-    done(&app.gateway, &[&["cluster", "backup", &at("a.backup")], &seals[..]].concat()).await;
+    cli_json(&app.gateway, &[&["cluster", "backup", &at("a.backup")], &seals[..]].concat()).await;
     assert_eq!(files_containing(dir.path(), "hunter2"), [at("sk")]);
 
     let config =
@@ -92,12 +92,12 @@ async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     let restore = async |more: &[&str]| {
         let mut command = tokio::process::Command::new(GATEWAY);
         command.args(["cluster", "restore", &at("a.backup"), "--config", &at("new.toml")]).args(more);
-        tokio::time::timeout(PATIENCE, command.output()).await.unwrap().unwrap()
+        tokio::time::timeout(TEST_TIMEOUT, command.output()).await.unwrap().unwrap()
     };
-    assert!(said(&restore(&[]).await).contains("the file is encrypted; provide its passphrase"));
+    assert!(output_text(&restore(&[]).await).contains("the file is encrypted; provide its passphrase"));
     let restored = restore(&seals).await;
-    assert!(restored.status.success(), "{}", said(&restored));
+    assert!(restored.status.success(), "{}", output_text(&restored));
     let node = GatewayBuilder::serve(GATEWAYD, at("data"), config).start().await.unwrap();
-    until(async || said(&gateway(&node, &["model", "list"]).await).contains("own")).await;
+    wait_until(async || output_text(&gateway(&node, &["model", "list"]).await).contains("own")).await;
     assert_eq!(files_containing(Path::new(&at("data")), "hunter2"), Vec::<String>::new());
 }

@@ -1,7 +1,7 @@
 //! Tests per-user limits for the end users behind a chat server's key, and the handling of users who leave.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{app, client_with, sized, until, usage_rows};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use crate::stores::Stores;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -9,8 +9,8 @@ use support::{ChatReply, ClusterBuilder, GatewayClient};
 
 const HEADER: &str = "X-OpenWebUI-User-Email";
 
-async fn ask(client: &GatewayClient, person: &str) -> ChatReply {
-    client.chat_with(&sized("m", "x", 30), &[(HEADER, person)]).await.unwrap()
+async fn chat_as(client: &GatewayClient, person: &str) -> ChatReply {
+    client.chat_with(&sized_body("m", "x", 30), &[(HEADER, person)]).await.unwrap()
 }
 
 #[tokio::test]
@@ -20,44 +20,48 @@ async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway"));
     let cluster = cluster.set("identity.redis_url", stores.redis.url()).start().await.unwrap();
     let node = &cluster.nodes[0];
-    done(node, &["profile", "set", "chat", "--requests-per-day", "4"]).await;
+    cli_json(node, &["profile", "set", "chat", "--requests-per-day", "4"]).await;
     let key =
-        done(node, &["key", "create", "--name", "webui", "--people-by", HEADER, "--people-profile", "chat"]).await;
+        cli_json(node, &["key", "create", "--name", "webui", "--people-by", HEADER, "--people-profile", "chat"]).await;
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(key["key"].as_str().unwrap())).collect();
     let served = async |person: &str| {
-        let all = futures_util::future::join_all((0..9).map(|turn| ask(&clients[turn % 3], person))).await;
+        let all = futures_util::future::join_all((0..9).map(|turn| chat_as(&clients[turn % 3], person))).await;
         assert!(all.iter().all(|reply| [200, 429].contains(&reply.status)), "{all:?}");
         all.iter().filter(|reply| reply.status == 200).count()
     };
     assert_eq!([served("ann@example.com").await, served("Ann@Example.com").await, served("<b>/bob").await], [4, 0, 4]);
-    let rejected = String::from_utf8_lossy(&ask(&clients[1], "ann@example.com").await.body).into_owned();
+    let rejected = String::from_utf8_lossy(&chat_as(&clients[1], "ann@example.com").await.body).into_owned();
     assert!(rejected.contains("You have exhausted your daily quota of 4 requests. Your quota resets at"), "{rejected}");
-    assert_eq!(ask(&cluster.clients[0], "ann@example.com").await.status, 200, "a key that is not marked names nobody");
-    assert_eq!(ask(&clients[0], &"x".repeat(300)).await.status, 400);
+    assert_eq!(
+        chat_as(&cluster.clients[0], "ann@example.com").await.status,
+        200,
+        "a key that is not marked names nobody"
+    );
+    assert_eq!(chat_as(&clients[0], &"x".repeat(300)).await.status, 400);
 
     usage_rows(&cluster.clients[0], 9).await;
-    let sums = done(node, &["usage", "export", "--by", "user", "--key", "webui"]).await;
+    let sums = cli_json(node, &["usage", "export", "--by", "user", "--key", "webui"]).await;
     let mut lines: Vec<String> =
         sums["sums"].as_array().unwrap().iter().map(|sum| format!("{} {}", sum["name"], sum["calls"])).collect();
     lines.sort();
     assert_eq!(lines, [r#""_b__bob (webui)" 4"#, r#""ann@example.com (webui)" 4"#]);
 
     // A change to a user on one node applies on the other nodes.
-    done(node, &["user", "update", "ann@example.com (webui)", "--profile", "none"]).await;
-    until(async || ask(&clients[2], "ann@example.com").await.status == 200).await;
-    done(node, &["user", "suspend", "ann@example.com (webui)"]).await;
-    until(async || ask(&clients[2], "ann@example.com").await.status == 403).await;
+    cli_json(node, &["user", "update", "ann@example.com (webui)", "--profile", "none"]).await;
+    wait_until(async || chat_as(&clients[2], "ann@example.com").await.status == 200).await;
+    cli_json(node, &["user", "suspend", "ann@example.com (webui)"]).await;
+    wait_until(async || chat_as(&clients[2], "ann@example.com").await.status == 403).await;
 
     stores.kill();
     assert_eq!([served("cleo@example.com").await, served("<b>/bob").await], [4, 0]);
-    assert_eq!(ask(&clients[2], "ann@example.com").await.status, 403);
+    assert_eq!(chat_as(&clients[2], "ann@example.com").await.status, 403);
 }
 
 #[tokio::test]
 async fn the_end_user_identity_is_not_sent_to_providers() {
     let all = toml::Value::Array(vec!["x-openwebui-*".into()]);
     let app = app().pool("m", |pool| pool).set("provider.local.m.client_headers", all).start().await.unwrap();
-    let mut body = sized("m", "x", 30);
+    let mut body = sized_body("m", "x", 30);
     (body["user"], body["safety_identifier"]) = ("bob-17".into(), "bob-17".into());
     let by_body = client_with(&app, json!({ "name": "libre", "people_by": "user" })).await;
     assert_eq!(by_body.chat(&body).await.unwrap().status, 200);
@@ -73,7 +77,7 @@ async fn the_end_user_identity_is_not_sent_to_providers() {
         [(false, false), (false, false), (true, true)],
         "the last key names no people"
     );
-    let users = done(&app.gateway, &["user", "list"]).await;
+    let users = cli_json(&app.gateway, &["user", "list"]).await;
     let names: Vec<&Value> = users.as_array().unwrap().iter().map(|person| &person["name"]).collect();
     assert_eq!(names, ["bob-17 (libre)", "ann@example.com (webui)"]);
 }
@@ -84,9 +88,9 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
     for (app, is_server) in [(stores.app(), true), (app().pool("m", |pool| pool), false)] {
         let app = app.start().await.unwrap();
         let node = &app.gateway;
-        done(node, &["team", "create", "--name", "core"]).await;
-        done(node, &["key", "create", "--name", "shop", "--team", "core"]).await;
-        done(
+        cli_json(node, &["team", "create", "--name", "core"]).await;
+        cli_json(node, &["key", "create", "--name", "shop", "--team", "core"]).await;
+        cli_json(
             node,
             &[
                 "user",
@@ -102,8 +106,8 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
             ],
         )
         .await;
-        done(node, &["user", "update", "Quixote", "--name", "Don Quixote", "--email", "quixote@new.example"]).await;
-        done(node, &["quota", "set", "user:Don Quixote", "--models", "m", "--budget-usd", "5"]).await;
+        cli_json(node, &["user", "update", "Quixote", "--name", "Don Quixote", "--email", "quixote@new.example"]).await;
+        cli_json(node, &["quota", "set", "user:Don Quixote", "--models", "m", "--budget-usd", "5"]).await;
         let user_client =
             client_with(&app, json!({ "name": "quixotes-laptop", "user": "Don Quixote", "scopes": ["chat", "admin"] }))
                 .await;
@@ -111,27 +115,27 @@ async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
         as_lead.create_key(&json!({ "name": "made-by-the-lead" })).await.unwrap();
         for tag in ["Quixote@new.example", "quixote@new.example", "project 7"] {
             assert_eq!(
-                user_client.chat_with(&sized("m", "x", 30), &[("x-tokligence-tag", tag)]).await.unwrap().status,
+                user_client.chat_with(&sized_body("m", "x", 30), &[("x-tokligence-tag", tag)]).await.unwrap().status,
                 200
             );
         }
         usage_rows(&app.client, 3).await;
-        let before = done(node, &["usage", "export", "--by", "team,model"]).await;
+        let before = cli_json(node, &["usage", "export", "--by", "team,model"]).await;
 
-        let unconfirmed = said(&gateway(node, &["user", "remove", "Don Quixote"]).await);
+        let unconfirmed = output_text(&gateway(node, &["user", "remove", "Don Quixote"]).await);
         assert!(
             unconfirmed.contains("will be revoked: quixotes-laptop")
                 && unconfirmed.contains("has seen): shop, made-by-the-lead"),
             "{unconfirmed}"
         );
-        done(node, &["user", "forget", "quixote@new.example", "--yes"]).await;
-        assert_eq!(done(node, &["usage", "export", "--by", "team,model"]).await, before);
-        assert_eq!(user_client.chat(&sized("m", "x", 30)).await.unwrap().status, 401);
+        cli_json(node, &["user", "forget", "quixote@new.example", "--yes"]).await;
+        assert_eq!(cli_json(node, &["usage", "export", "--by", "team,model"]).await, before);
+        assert_eq!(user_client.chat(&sized_body("m", "x", 30)).await.unwrap().status, 401);
         let mut all = if is_server { stores.postgres.dump("gateway").unwrap() } else { String::new() };
         for args in
             [&["audit"][..], &["key", "list"], &["usage", "export"], &["usage", "export", "--by", "user,key,tag"]]
         {
-            all += &done(node, args).await.to_string();
+            all += &cli_json(node, args).await.to_string();
         }
         let left: Vec<&str> = all.lines().filter(|line| line.to_lowercase().contains("quixote")).collect();
         assert!(left.is_empty() && all.contains("project 7") && all.contains("forgotten"), "{left:?}");
@@ -150,7 +154,7 @@ async fn a_rejection_distinguishes_an_exhausted_quota_from_an_oversized_request(
     let chat = client_with(&app, json!({ "name": "webui", "people_by": HEADER, "people_profile": "chat" })).await;
     let plain = client_with(&app, json!({ "name": "plain", "profile": "chat" })).await;
     let rejection_for = async |client: &GatewayClient, tokens: u64| {
-        let reply = client.chat_with(&sized("m", "x", tokens), &[(HEADER, "ann")]).await.unwrap();
+        let reply = client.chat_with(&sized_body("m", "x", tokens), &[(HEADER, "ann")]).await.unwrap();
         assert_eq!(reply.status, 429, "{reply:?}");
         reply.json()["error"]["message"].as_str().unwrap().to_owned()
     };

@@ -3,8 +3,8 @@
 
 pub(crate) mod provider;
 
-use crate::rig::{app, client_with, idle, row_of, usage_rows};
-use crate::user_management::done;
+use crate::rig::{app, client_with, usage_row_for, usage_rows, wait_until_idle};
+use crate::user_management::run_line_json;
 use provider::{Provider, hash};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ const PRICES: [(&str, &[(&str, i64)]); 8] = [
     ("unpriced", &[]),
 ];
 
-pub(crate) fn in_front_of(provider: &Provider) -> TestAppBuilder {
+pub(crate) fn gateway_builder(provider: &Provider) -> TestAppBuilder {
     PRICES.into_iter().fold(app(), |app, (model, price)| {
         let url = provider.url.clone();
         let app = app.pool(model, move |pool| pool.set("base_url", url));
@@ -61,7 +61,7 @@ pub(crate) fn form(
         .body(body)
 }
 
-async fn hear(client: &GatewayClient, file: &[u8], fields: &[(&str, &str)]) -> ChatReply {
+async fn transcribe(client: &GatewayClient, file: &[u8], fields: &[(&str, &str)]) -> ChatReply {
     let fields = [&[("model", "whisper")], fields].concat();
     client.send(form(client, "/v1/audio/transcriptions", ("file", file), &fields)).await.unwrap()
 }
@@ -84,16 +84,16 @@ pub(crate) fn wav(declared_ms: u32, actual_ms: usize) -> Vec<u8> {
 }
 
 /// Returns the endpoint type, units, cost and `incomplete` mark from the usage record of `reply`.
-async fn billed(app: &TestApp, reply: &ChatReply) -> Value {
+async fn billed_usage(app: &TestApp, reply: &ChatReply) -> Value {
     assert_eq!(reply.status, 200, "{}", String::from_utf8_lossy(&reply.body));
-    let row = row_of(&app.client, reply.header("x-request-id")).await;
+    let row = usage_row_for(&app.client, reply.header("x-request-id")).await;
     json!([row["kind"], row["units"], row["cost_nano_usd"], row["incomplete"]])
 }
 
 #[tokio::test]
 async fn each_endpoint_type_passes_through_unchanged_and_is_charged_by_its_unit() {
     let provider = Provider::start().await;
-    let app = in_front_of(&provider).start().await.unwrap();
+    let app = gateway_builder(&provider).start().await.unwrap();
     let ranked = |model| json!({"model": model, "query": "q", "documents": ["a", "b"], "top_n": 1});
     let cases = [
         (
@@ -161,8 +161,8 @@ async fn each_endpoint_type_passes_through_unchanged_and_is_charged_by_its_unit(
     ];
     for (here, there, body, expected) in cases {
         let reply = post(&app.client, here, &body).await;
-        assert_eq!(billed(&app, &reply).await, expected, "{here} {body}");
-        assert_eq!(provider.got().pop().unwrap(), (there.to_owned(), body));
+        assert_eq!(billed_usage(&app, &reply).await, expected, "{here} {body}");
+        assert_eq!(provider.received().pop().unwrap(), (there.to_owned(), body));
     }
     let edit = form(
         &app.client,
@@ -171,18 +171,18 @@ async fn each_endpoint_type_passes_through_unchanged_and_is_charged_by_its_unit(
         &[("model", "gpt-image"), ("prompt", "a \"hat\"\n")],
     );
     let reply = app.client.send(edit).await.unwrap();
-    assert_eq!(billed(&app, &reply).await, json!(["image_edits", "images=1", 11_930, null]));
+    assert_eq!(billed_usage(&app, &reply).await, json!(["image_edits", "images=1", 11_930, null]));
     assert_eq!(
         provider.last(),
         json!({"model": "gpt-image", "prompt": "a \"hat\"\n", "image[]": ["upload.wav", 3, hash(b"PNG")]})
     );
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn audio_is_measured_by_provider_usage_then_by_its_header_then_by_its_size() {
     let provider = Provider::start().await;
-    let app = in_front_of(&provider).start().await.unwrap();
+    let app = gateway_builder(&provider).start().await.unwrap();
     for (file, fields, expected) in [
         (wav(2_500, 2_500), &[("language", "en")][..], json!(["transcriptions", "seconds=3", 300_000, null])),
         (wav(2_500, 2_500), &[("response_format", "text")], json!(["transcriptions", "seconds=2.5", 250_000, null])),
@@ -191,7 +191,7 @@ async fn audio_is_measured_by_provider_usage_then_by_its_header_then_by_its_size
         // The header declares one second, but the file contains one minute of audio.
         (wav(1_000, 60_000), &[], json!(["transcriptions", "seconds=960.022", 96_002_200, "estimated"])),
     ] {
-        assert_eq!(billed(&app, &hear(&app.client, &file, fields).await).await, expected, "{fields:?}");
+        assert_eq!(billed_usage(&app, &transcribe(&app.client, &file, fields).await).await, expected, "{fields:?}");
     }
 }
 
@@ -200,7 +200,8 @@ async fn a_large_audio_file_is_not_held_in_memory_and_reaches_the_fallback_intac
     let provider = Provider::start().await;
     let url = provider.url.clone();
     let down = move |pool: support::Pool| pool.set("base_url", url).set("fallback", vec![toml::Value::from("whisper")]);
-    let app = in_front_of(&provider).pool("down", down).set("http.max_upload_bytes", 100 << 20).start().await.unwrap();
+    let app =
+        gateway_builder(&provider).pool("down", down).set("http.max_upload_bytes", 100 << 20).start().await.unwrap();
     let peak_kb = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", app.gateway.pid().unwrap())).unwrap();
         status
@@ -208,7 +209,7 @@ async fn a_large_audio_file_is_not_held_in_memory_and_reaches_the_fallback_intac
             .find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok())
             .unwrap()
     };
-    assert_eq!(hear(&app.client, &wav(10, 10), &[]).await.status, 200);
+    assert_eq!(transcribe(&app.client, &wav(10, 10), &[]).await.status, 200);
     let before = peak_kb();
     let file = wav(3_000_000, 3_000_000);
     let reply = app
@@ -226,7 +227,7 @@ async fn a_large_audio_file_is_not_held_in_memory_and_reaches_the_fallback_intac
         usage_rows(&app.client, 3).await.iter().map(|row| json!([row["status"], row["cost_nano_usd"]])).collect();
     assert_eq!(costs[1..], [json!(["failed", 0]), json!(["ok", 300_000_000])]);
 
-    assert_eq!(hear(&app.client, &vec![0; 101 << 20], &[]).await.error_code(), "request_too_large");
+    assert_eq!(transcribe(&app.client, &vec![0; 101 << 20], &[]).await.error_code(), "request_too_large");
     let no_form = app
         .client
         .request(Method::POST, "/v1/audio/transcriptions")
@@ -240,7 +241,7 @@ async fn a_large_audio_file_is_not_held_in_memory_and_reaches_the_fallback_intac
 #[tokio::test]
 async fn a_budget_reserves_the_worst_case_and_rejects_unpriced_requests_with_a_fix_command() {
     let provider = Provider::start().await;
-    let app = in_front_of(&provider).start().await.unwrap();
+    let app = gateway_builder(&provider).start().await.unwrap();
     let client = client_with(&app, json!({"name": "paid", "budget_nano_usd": 100_000_000})).await;
     let draw = async |model: &str, n: u64| {
         post(&client, "/v1/images/generations", &json!({"model": model, "prompt": "cat", "n": n})).await
@@ -248,9 +249,9 @@ async fn a_budget_reserves_the_worst_case_and_rejects_unpriced_requests_with_a_f
     assert_eq!(draw("painter", 3).await.error_code(), "insufficient_quota");
     assert_eq!((draw("painter", 2).await.status, draw("painter", 1).await.status), (200, 429));
     // The remaining two cents pay for 200 seconds.
-    assert_eq!(hear(&client, &wav(201_000, 201_000), &[]).await.error_code(), "insufficient_quota");
-    assert_eq!(hear(&client, &wav(100_000, 100_000), &[]).await.status, 200);
-    assert_eq!(provider.got().len(), 2, "rejected requests are not forwarded");
+    assert_eq!(transcribe(&client, &wav(201_000, 201_000), &[]).await.error_code(), "insufficient_quota");
+    assert_eq!(transcribe(&client, &wav(100_000, 100_000), &[]).await.status, 200);
+    assert_eq!(provider.received().len(), 2, "rejected requests are not forwarded");
 
     // A price in a different unit does not count as a price.
     for model in ["unpriced", "whisper"] {
@@ -260,15 +261,15 @@ async fn a_budget_reserves_the_worst_case_and_rejects_unpriced_requests_with_a_f
     let command =
         rejected["error"]["message"].as_str().unwrap().split('`').find(|part| part.starts_with("gateway ")).unwrap();
     let cheaper = command.replace("0.04", "0.01");
-    done(&app, &cheaper.split(' ').skip(1).collect::<Vec<_>>()).await;
-    assert_eq!(billed(&app, &draw("unpriced", 1).await).await, json!(["images", "images=1", 10_000_000, null]));
+    run_line_json(&app, &cheaper.split(' ').skip(1).collect::<Vec<_>>()).await;
+    assert_eq!(billed_usage(&app, &draw("unpriced", 1).await).await, json!(["images", "images=1", 10_000_000, null]));
     assert_eq!(draw("unpriced", 1).await.status, 429);
 }
 
 #[tokio::test]
 async fn scopes_rate_limits_and_unsupporting_providers_reject_an_endpoint_type() {
     let provider = Provider::start().await;
-    let app = in_front_of(&provider).pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
+    let app = gateway_builder(&provider).pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
     let speak = async |client: &GatewayClient, model: &str| {
         post(client, "/v1/audio/speech", &json!({"model": model, "input": "a"})).await
     };
@@ -282,15 +283,15 @@ async fn scopes_rate_limits_and_unsupporting_providers_reject_an_endpoint_type()
     assert_eq!(speak(&app.client, "claude").await.error_code(), "kind_not_supported");
 
     // A model that does not support chat is tested with an endpoint that it does support.
-    let added = done(&app, &["model", "add", "new", "--url", &provider.url]).await;
+    let added = run_line_json(&app, &["model", "add", "new", "--url", &provider.url]).await;
     assert_eq!(added["tried"][0]["calls"][0]["call"], "completions", "{added}");
 }
 
 #[tokio::test]
 async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged_once() {
     let provider = Provider::start().await;
-    let app = in_front_of(&provider).start().await.unwrap();
-    done(&app, &["firewall", "set", "email", "redact"]).await;
+    let app = gateway_builder(&provider).start().await.unwrap();
+    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
     let prompt = "write to ann@example.com";
     let texts = |reply: &ChatReply, pointer: &str| -> String {
         let events = String::from_utf8_lossy(&reply.body).into_owned();
@@ -301,29 +302,32 @@ async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged
         post(&app.client, "/v1/completions", &json!({"model": "tokens", "prompt": prompt, "stream": true})).await;
     assert_eq!(texts(&completed, "/choices/0/text"), prompt);
     assert_eq!(
-        texts(&hear(&app.client, &wav(9, 9), &[("prompt", prompt), ("stream", "true")]).await, "/delta"),
+        texts(&transcribe(&app.client, &wav(9, 9), &[("prompt", prompt), ("stream", "true")]).await, "/delta"),
         prompt
     );
-    assert_eq!(hear(&app.client, &wav(9, 9), &[("prompt", prompt), ("response_format", "text")]).await.body, prompt);
+    assert_eq!(
+        transcribe(&app.client, &wav(9, 9), &[("prompt", prompt), ("response_format", "text")]).await.body,
+        prompt
+    );
     let drawn = post(&app.client, "/v1/images/generations", &json!({"model": "painter", "prompt": prompt})).await;
     assert_eq!(drawn.json()["data"][0], json!({"b64_json": "AAAA", "revised_prompt": prompt}));
     post(&app.client, "/v1/rerank", &json!({"model": "cohere", "query": "q", "documents": [{"text": prompt}]})).await;
-    let got = json!(provider.got()).to_string();
+    let got = json!(provider.received()).to_string();
     assert!(got.matches("write to").count() == 5 && !got.contains("ann"), "{got}");
 
     let again = async |file: &[u8]| {
         let upload = form(&app.client, "/v1/audio/transcriptions", ("file", file), &[("model", "whisper")]);
         app.client.send(upload.header("idempotency-key", "once")).await.unwrap()
     };
-    assert_eq!((again(b"one").await.status, again(b"one").await.status, provider.got().len()), (200, 200, 6));
+    assert_eq!((again(b"one").await.status, again(b"one").await.status, provider.received().len()), (200, 200, 6));
     assert_eq!(again(b"two").await.error_code(), "idempotency_key_reused");
 
-    done(&app, &["firewall", "set", "email", "enforce", "--unreadable", "refuse"]).await;
+    run_line_json(&app, &["firewall", "set", "email", "enforce", "--unreadable", "refuse"]).await;
     let speak = async |input: &str| {
         post(&app.client, "/v1/audio/speech", &json!({"model": "voice", "input": input})).await.status
     };
     assert_eq!((speak(prompt).await, speak("hello").await), (400, 200));
-    assert_eq!(hear(&app.client, &wav(9, 9), &[]).await.error_code(), "firewall_blocked");
+    assert_eq!(transcribe(&app.client, &wav(9, 9), &[]).await.error_code(), "firewall_blocked");
 }
 
 #[tokio::test]
@@ -331,7 +335,7 @@ async fn endpoint_types_are_traced_and_open_the_circuit_of_a_failing_provider() 
     let provider = Provider::start().await;
     let hook = support::Hook::start(&[]).await.unwrap();
     let url = provider.url.clone();
-    let app = in_front_of(&provider).pool("down", move |pool| pool.set("base_url", url));
+    let app = gateway_builder(&provider).pool("down", move |pool| pool.set("base_url", url));
     let app = app.set("traces.endpoint", hook.url()).set("circuit.failures", 2).start().await.unwrap();
     let speak = async |model: &str| post(&app.client, "/v1/audio/speech", &json!({"model": model, "input": "a"})).await;
     assert_eq!(speak("voice").await.status, 200);
@@ -340,7 +344,7 @@ async fn endpoint_types_are_traced_and_open_the_circuit_of_a_failing_provider() 
 
     // The ledger opens the circuit breaker shortly after the second failure.
     let opened = async { while speak("down").await.error_code() != "circuit_open" {} };
-    tokio::time::timeout(crate::rig::PATIENCE, opened).await.unwrap();
-    let calls = provider.got().len();
-    assert_eq!((speak("down").await.error_code().as_str(), provider.got().len()), ("circuit_open", calls));
+    tokio::time::timeout(crate::rig::TEST_TIMEOUT, opened).await.unwrap();
+    let calls = provider.received().len();
+    assert_eq!((speak("down").await.error_code().as_str(), provider.received().len()), ("circuit_open", calls));
 }

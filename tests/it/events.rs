@@ -1,8 +1,8 @@
 //! Tests the replicated log as an event log. Every node reports the same events, a replay reproduces each node's state,
 //! and a diverged ledger is detected.
 
-use crate::command::{command, done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, sized};
+use crate::command::{cli_json, command, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body};
 use ledger::entry::{Entry, Op};
 use ledger::model::PoolLimits;
 use ledger::time::Stamp;
@@ -14,21 +14,21 @@ use std::time::Duration;
 use support::{Cluster, ClusterBuilder};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-async fn three() -> Cluster {
+async fn start_cluster() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).start().await.unwrap()
 }
 
 /// Sends requests that each need a ledger decision, until the log has grown by more than `entries` entries.
-async fn grow(cluster: &Cluster, entries: u64) {
+async fn grow_log(cluster: &Cluster, entries: u64) {
     let applied =
-        async |node: usize| done(&cluster.nodes[node], &["cluster", "status"]).await["applied_index"].as_u64();
+        async |node: usize| cli_json(&cluster.nodes[node], &["cluster", "status"]).await["applied_index"].as_u64();
     let target = applied(0).await.unwrap() + entries;
     let key = cluster.clients[0].create_key(&json!({"name": "limited", "concurrency": 50})).await.unwrap();
     while applied(0).await.unwrap() < target {
         let clients = cluster.clients.iter().map(|client| client.with_key(&key));
         let calls = clients.map(|client| async move {
             for _ in 0..10 {
-                assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+                assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
             }
         });
         futures_util::future::join_all(calls).await;
@@ -37,7 +37,7 @@ async fn grow(cluster: &Cluster, entries: u64) {
 
 #[tokio::test]
 async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_ended() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     let endpoints = cluster.nodes.iter().map(support::GatewayProcess::base_url).collect::<Vec<_>>();
     let key = cluster.nodes[0].admin_key().unwrap();
     let args = ["events", "tail", "--only", "change_pool", "--output", "json", "--last", "0", "--admin-key", &key];
@@ -48,7 +48,7 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
     // event arrives.
     let first = async {
         for rps in 1_001.. {
-            done(&cluster.nodes[2], &["pool", "set", "m", "--rps", &rps.to_string()]).await;
+            cli_json(&cluster.nodes[2], &["pool", "set", "m", "--rps", &rps.to_string()]).await;
             let next_line = tokio::time::timeout(Duration::from_millis(500), lines.next_line()).await;
             if let Ok(line) = next_line {
                 return serde_json::from_str::<Value>(&line.unwrap().unwrap()).unwrap();
@@ -56,7 +56,7 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
         }
         unreachable!("it counts on")
     };
-    let event = tokio::time::timeout(PATIENCE, first).await.expect("the tail is live");
+    let event = tokio::time::timeout(TEST_TIMEOUT, first).await.expect("the tail is live");
     assert_eq!((event["ops"][0]["op"].as_str(), event["ops"][0]["name"].as_str()), (Some("change_pool"), Some("m")));
     assert!(event["ops"][0]["limits"]["requests"]["rate"]["units"].as_u64() > Some(1_000), "{event}");
     tail.kill().await.unwrap();
@@ -67,14 +67,14 @@ async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_end
     for node in &cluster.nodes {
         let args = ["events", "tail", "--from", &from, "--only", "change_pool", "--once", "--output", "json"];
         let output = gateway(node, &args).await;
-        assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+        assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         let lines = json_lines(&output.stdout);
         assert_eq!(lines[0]["ops"], event["ops"]);
         per_node.push(lines.iter().map(|line| (line["index"].clone(), line["ops"].clone())).collect::<Vec<_>>());
     }
     assert!(per_node.iter().all(|events| *events == per_node[0]));
     let table = gateway(&cluster.nodes[0], &["events", "tail", "--from", &from, "--once"]).await;
-    assert!(said(&table).contains("change_pool"), "{}", said(&table));
+    assert!(output_text(&table).contains("change_pool"), "{}", output_text(&table));
 }
 
 fn json_lines(bytes: &[u8]) -> Vec<Value> {
@@ -84,26 +84,26 @@ fn json_lines(bytes: &[u8]) -> Vec<Value> {
 
 #[tokio::test]
 async fn replaying_to_an_index_gives_every_node_the_ledger_it_had_at_that_index() {
-    let cluster = three().await;
-    grow(&cluster, 150).await;
-    let verified = done(&cluster.nodes[0], &["cluster", "verify"]).await;
+    let cluster = start_cluster().await;
+    grow_log(&cluster, 150).await;
+    let verified = cli_json(&cluster.nodes[0], &["cluster", "verify"]).await;
     let index = verified["nodes"][0]["digest_index"].as_u64().unwrap();
-    done(&cluster.nodes[1], &["pool", "set", "m", "--rps", "77"]).await;
+    cli_json(&cluster.nodes[1], &["pool", "set", "m", "--rps", "77"]).await;
     for node in &cluster.nodes {
-        let was = done(node, &["events", "at", &index.to_string()]).await;
+        let was = cli_json(node, &["events", "at", &index.to_string()]).await;
         assert_eq!(was["digest"], verified["nodes"][0]["digest"]);
         assert_eq!(was["pools"][0]["limits"]["rps"], 1_000, "the limit of then");
     }
     let table = gateway(&cluster.nodes[0], &["events", "at", &index.to_string()]).await;
-    assert!(said(&table).contains("1,000/s"), "{}", said(&table));
+    assert!(output_text(&table).contains("1,000/s"), "{}", output_text(&table));
     let to_come = gateway(&cluster.nodes[0], &["events", "at", "99999999"]).await;
-    assert_eq!(to_come.status.code(), Some(1), "{}", said(&to_come));
-    assert!(said(&to_come).contains("has not reached index 99999999 yet"), "{}", said(&to_come));
+    assert_eq!(to_come.status.code(), Some(1), "{}", output_text(&to_come));
+    assert!(output_text(&to_come).contains("has not reached index 99999999 yet"), "{}", output_text(&to_come));
 }
 
 /// Changes a model's limit in the newest snapshot of a stopped node. The checksums and the digest are updated to match
 /// the new content.
-fn flip_a_row(data_dir: &Path) {
+fn corrupt_snapshot(data_dir: &Path) {
     let mut snapshots: Vec<_> =
         std::fs::read_dir(data_dir.join("snapshots")).unwrap().map(|file| file.unwrap().path()).collect();
     snapshots.sort();
@@ -138,23 +138,27 @@ async fn a_corrupted_row_on_one_node_is_detected_and_that_node_stops() {
         .start()
         .await
         .unwrap();
-    grow(&cluster, 100).await;
+    grow_log(&cluster, 100).await;
     let sound = gateway(&cluster.nodes[0], &["cluster", "verify"]).await;
-    assert_eq!(sound.status.code(), Some(0), "{}", said(&sound));
+    assert_eq!(sound.status.code(), Some(0), "{}", output_text(&sound));
 
     cluster.nodes[2].kill9().await.unwrap();
-    flip_a_row(cluster.nodes[2].data_dir());
+    corrupt_snapshot(cluster.nodes[2].data_dir());
     cluster.restart(3).await.unwrap();
     cluster.leader().await.unwrap();
     let found = gateway(&cluster.nodes[0], &["cluster", "verify"]).await;
-    assert_eq!(found.status.code(), Some(3), "{}", said(&found));
-    assert!(said(&found).contains("The cluster state on node 3 differs from the majority"), "{}", said(&found));
+    assert_eq!(found.status.code(), Some(3), "{}", output_text(&found));
+    assert!(
+        output_text(&found).contains("The cluster state on node 3 differs from the majority"),
+        "{}",
+        output_text(&found)
+    );
 
-    let ended = cluster.nodes[2].wait_exit(PATIENCE).await.unwrap();
+    let ended = cluster.nodes[2].wait_exit(TEST_TIMEOUT).await.unwrap();
     assert_eq!(ended.code(), Some(1));
     assert!(cluster.nodes[2].log().contains("differs from the majority's"), "{}", cluster.nodes[2].log());
-    assert_eq!(cluster.clients[0].chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    crate::doctor::says_first(&cluster.nodes[0], "node_down").await;
+    assert_eq!(cluster.clients[0].chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
+    crate::doctor::wait_for_first_issue(&cluster.nodes[0], "node_down").await;
     for node in [1, 2] {
         assert!(
             !cluster.nodes[node - 1].log().contains("state differs between nodes"),
@@ -172,13 +176,13 @@ async fn diverging_ledgers_on_two_nodes_are_reported_and_both_keep_running() {
         .start()
         .await
         .unwrap();
-    grow(&cluster, 100).await;
+    grow_log(&cluster, 100).await;
     cluster.nodes[1].kill9().await.unwrap();
-    flip_a_row(cluster.nodes[1].data_dir());
+    corrupt_snapshot(cluster.nodes[1].data_dir());
     cluster.restart(2).await.unwrap();
     cluster.leader().await.unwrap();
-    crate::doctor::says_first(&cluster.nodes[0], "ledgers_differ").await;
+    crate::doctor::wait_for_first_issue(&cluster.nodes[0], "ledgers_differ").await;
     for client in &cluster.clients {
-        assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     }
 }

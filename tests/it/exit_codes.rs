@@ -1,14 +1,14 @@
 //! Tests the exit code of `gateway` for each possible outcome of a command, against real nodes.
 
-use crate::command::{gateway, run, said};
-use crate::rig::{GATEWAYD, until};
+use crate::command::{gateway, output_text, run};
+use crate::rig::{GATEWAYD, wait_until};
 use support::ClusterBuilder;
 
 /// Runs a command, and checks its exit code and that its output contains `message`.
-async fn ends(args: &[&str], code: i32, message: &str) {
+async fn assert_exit(args: &[&str], code: i32, message: &str) {
     let output = run(args).await;
-    assert_eq!(output.status.code(), Some(code), "{args:?}: {}", said(&output));
-    assert!(said(&output).contains(message), "{args:?}: {}", said(&output));
+    assert_eq!(output.status.code(), Some(code), "{args:?}: {}", output_text(&output));
+    assert!(output_text(&output).contains(message), "{args:?}: {}", output_text(&output));
 }
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
     };
     let ends_at = async |args: &[&'static str], endpoints: &str, code: i32, message: &str| {
         let args = at(args, endpoints);
-        ends(&args.iter().map(String::as_str).collect::<Vec<_>>(), code, message).await;
+        assert_exit(&args.iter().map(String::as_str).collect::<Vec<_>>(), code, message).await;
     };
     let closed_port = "http://127.0.0.1:1";
 
@@ -37,7 +37,7 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
     ends_at(&["pool", "list"], closed_port, 4, "Could not connect to the gateway at http://127.0.0.1:1").await;
     ends_at(&["key", "create", "--name", "twice"], &urls[1], 0, "twice").await;
     ends_at(&["key", "create", "--name", "twice"], &urls[2], 6, "name").await;
-    ends(
+    assert_exit(
         &["pool", "list", "--endpoint", &urls[0], "--admin-key", "adm_wrong"],
         7,
         "The gateway rejected the key as invalid",
@@ -57,11 +57,11 @@ async fn every_exit_code_corresponds_to_one_command_outcome() {
     // Exit code 3: one of three nodes is down. Exit code 5: two nodes are down, so there is no majority.
     cluster.nodes[2].kill9().await.unwrap();
     let status = async |code| gateway(&cluster.nodes[0], &["cluster", "status"]).await.status.code() == Some(code);
-    until(async || status(3).await).await;
+    wait_until(async || status(3).await).await;
     ends_at(&["cluster", "status"], &urls[0], 3, "No response from node 3. Restart each affected node").await;
     cluster.nodes[1].kill9().await.unwrap();
     let status = async |code| gateway(&cluster.nodes[0], &["cluster", "status"]).await.status.code() == Some(code);
-    until(async || status(5).await).await;
+    wait_until(async || status(5).await).await;
     ends_at(
         &["pool", "set", "m", "--rps", "70"],
         &urls[0],

@@ -1,7 +1,7 @@
 //! Tests what clients observe when one of three nodes dies. They notice nothing if the load fits in the capacity that
 //! the other nodes hold. Otherwise, service pauses until the election ends.
 
-use crate::rig::{GATEWAYD, begin, replies, report, sized};
+use crate::rig::{GATEWAYD, join_replies, report, sized_body, spawn_chat};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, Reply, clock};
 
@@ -16,9 +16,9 @@ async fn longest_wait_ms(cluster: &Cluster, nodes: &[usize], duration: Duration)
     for at in 0..LOAD * u32::try_from(duration.as_secs()).unwrap() {
         tokio::time::sleep_until(started + Duration::from_secs(1) * at / LOAD).await;
         let node = nodes[at as usize % nodes.len()];
-        pending.push(begin(&cluster.clients[node - 1], sized("m", "x", 60), &[]));
+        pending.push(spawn_chat(&cluster.clients[node - 1], sized_body("m", "x", 60), &[]));
     }
-    let replies = replies(pending).await;
+    let replies = join_replies(pending).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
     replies.iter().map(support::ChatReply::queue_wait_ms).fold(0.0, f64::max)
 }
@@ -59,7 +59,7 @@ async fn at_the_limit_the_rate_is_admitted_in_full_two_seconds_after_the_leaders
     let others = (1..=3).filter(|&node| node != leader).map(|node| cluster.clients[node - 1].clone());
     let senders: Vec<_> = others
         .flat_map(|client| (0..12).map(move |_| client.clone()))
-        .map(|client| tokio::spawn(async move { while client.chat(&sized("m", "x", 60)).await.is_ok() {} }))
+        .map(|client| tokio::spawn(async move { while client.chat(&sized_body("m", "x", 60)).await.is_ok() {} }))
         .collect();
     // Wait until the burst capacity is exhausted.
     cluster.upstream.wait_arrived(RATE * 3).await;
@@ -86,7 +86,7 @@ async fn the_permits_of_a_dead_node_are_released_when_it_restarts() {
     let dies = cluster.leader().await.unwrap() % 3 + 1;
     let others: Vec<usize> = (1..=3).filter(|&node| node != dies).collect();
     let client = cluster.clients[dies - 1].clone();
-    let body = sized("m", "dies", 60);
+    let body = sized_body("m", "dies", 60);
     let lost: Vec<_> = (0..4)
         .map(|_| {
             tokio::spawn({
@@ -97,7 +97,7 @@ async fn the_permits_of_a_dead_node_are_released_when_it_restarts() {
         })
         .collect();
     cluster.upstream.wait_in_flight(4).await;
-    let at = |item: usize| begin(&cluster.clients[others[item % 2] - 1], sized("m", "lives", 60), &[]);
+    let at = |item: usize| spawn_chat(&cluster.clients[others[item % 2] - 1], sized_body("m", "lives", 60), &[]);
     let pending: Vec<_> = (0..16).map(at).collect();
     cluster.upstream.wait_in_flight(10).await;
     cluster.nodes[dies - 1].kill9().await.unwrap();
@@ -114,6 +114,6 @@ async fn the_permits_of_a_dead_node_are_released_when_it_restarts() {
     cluster.restart(dies).await.unwrap();
     cluster.upstream.wait_in_flight(10).await;
     cluster.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
     assert_eq!(cluster.upstream.stats().peak_in_flight, 10);
 }

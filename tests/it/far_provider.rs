@@ -1,6 +1,6 @@
 //! Test setup: a gateway whose model `m` is a scripted provider behind nginx with TLS, at a distance.
 
-use crate::rig::{Pending, app, begin, replies, sized};
+use crate::rig::{Pending, app, join_replies, sized_body, spawn_chat};
 use std::net::SocketAddr;
 use std::time::Duration;
 use support::{Distance, GatewayClient, HttpVersion, Link, Nginx, Pool, TestApp, TestAppBuilder, Upstream};
@@ -77,14 +77,14 @@ pub(crate) async fn start_requests(client: &GatewayClient, count: u32, interval:
     let mut pending = Vec::new();
     for number in 0..count {
         tokio::time::sleep_until(started + interval * number).await;
-        pending.push(begin(client, sized("m", "x", 50), &[]));
+        pending.push(spawn_chat(client, sized_body("m", "x", 50), &[]));
     }
     pending
 }
 
 /// Asserts that all requests succeed, and returns the most that were in progress at the same time.
 pub(crate) async fn assert_all_succeed(pending: Vec<Pending>) -> u64 {
-    let replies = replies(pending).await;
+    let replies = join_replies(pending).await;
     for reply in &replies {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }

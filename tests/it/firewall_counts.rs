@@ -1,7 +1,7 @@
 //! Tests that guardrail matches are counted and reported in usage records, statistics, metrics and webhook alerts.
 
-use crate::command::done;
-use crate::rig::{app, client_with, sized, until, usage_rows};
+use crate::command::cli_json;
+use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -13,15 +13,15 @@ async fn rule_findings_and_rejections_are_counted_and_reported() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("quotas.alert_url", hook.url()).start().await.unwrap();
     let chat = async || app.client.chat(&chat_body("m", "write to ann@example.com", 20)).await.unwrap().status;
-    done(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
     assert_eq!((chat().await, chat().await), (200, 200));
-    done(&app.gateway, &["firewall", "set", "email", "enforce", "--unreadable", "pass"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "email", "enforce", "--unreadable", "pass"]).await;
     assert_eq!(chat().await, 400);
 
     let get = async |path: &str| app.client.admin(Method::GET, path, None).await.unwrap().1;
     let count = |requests: u64, found: u64| json!({ "requests": requests, "found": found });
     let expected = json!([{ "rule": "email", "monitor": count(2, 2), "redact": count(0, 0), "enforce": count(1, 1) }]);
-    until(async || get("/firewall/stats").await["rules"] == expected).await;
+    wait_until(async || get("/firewall/stats").await["rules"] == expected).await;
     assert!(usage_rows(&app.client, 2).await.iter().all(|row| row["findings"] == "email=monitor:1"));
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.get("tokligence_firewall_blocked_total", &[("rule", "email")]), Some(1.0));
@@ -40,12 +40,12 @@ async fn findings_are_reported_by_key_and_team() {
     assert!(output.status.success());
     let client = client_with(&app, json!({ "name": "app", "team": "core" })).await;
     for _ in 0..2 {
-        assert_eq!(client.chat(&sized("m", "ann@b.de and bob@b.de", 90)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "ann@b.de and bob@b.de", 90)).await.unwrap().status, 200);
     }
     usage_rows(&app.client, 2).await;
     for (by, name) in [("team", "core"), ("key", "app")] {
         let output = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
-        let shown = crate::command::said(&output);
+        let shown = crate::command::output_text(&output);
         assert!(shown.contains(&format!("{name:<5}  email  monitor  2         4")), "{shown}");
     }
 }

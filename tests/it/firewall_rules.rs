@@ -1,8 +1,8 @@
 //! Tests that guardrail rules are identical on all three nodes, including on nodes that were down, after restarts, and
 //! after two concurrent changes.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
@@ -12,7 +12,7 @@ use support::{Cluster, ClusterBuilder, Config, GatewayBuilder, GatewayProcess, P
 
 const FILE: &str = "firewall.json";
 
-async fn three() -> Cluster {
+async fn start_cluster() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap()
 }
 
@@ -29,13 +29,13 @@ fn mode(rules: &Value, name: &str) -> String {
 }
 
 /// Sends a chat request to a node, and returns the response's status and body.
-async fn says(cluster: &Cluster, node: usize, text: &str) -> (u16, String) {
+async fn send_chat(cluster: &Cluster, node: usize, text: &str) -> (u16, String) {
     let reply = cluster.clients[node - 1].chat(&chat_body("m", text, 20)).await.unwrap();
     (reply.status, reply.json().to_string())
 }
 
-async fn is_on_all(cluster: &Cluster) {
-    until(async || {
+async fn wait_for_rules_on_all(cluster: &Cluster) {
+    wait_until(async || {
         let all = [rules(cluster, 1).await, rules(cluster, 2).await, rules(cluster, 3).await];
         all.iter().all(|rules| rules["behind"] == json!([]) && rules["rules"] == all[0]["rules"])
     })
@@ -44,9 +44,9 @@ async fn is_on_all(cluster: &Cluster) {
 
 #[tokio::test]
 async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     let set = gateway(&cluster.nodes[0], &["firewall", "set", "email"]).await;
-    let text = said(&set);
+    let text = output_text(&set);
     assert!(
         set.status.success() && text.contains("email: monitor") && text.contains("Active on 3 of 3 nodes"),
         "{text}"
@@ -62,29 +62,29 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     let rejected = gateway(&cluster.nodes[1], &args).await;
     assert!(
         rejected.status.code() == Some(1)
-            && said(&rejected).contains("or to `refuse` to block them (CLI: --unreadable)"),
+            && output_text(&rejected).contains("or to `refuse` to block them (CLI: --unreadable)"),
         "{}",
-        said(&rejected)
+        output_text(&rejected)
     );
     let set = gateway(&cluster.nodes[1], &[&args[..], &["--unreadable", "pass"]].concat()).await;
-    let text = said(&set);
+    let text = output_text(&set);
     assert!(set.status.success() && text.contains("Active on 2 of 3 nodes") && text.contains("Node 3: "), "{text}");
     cluster.restart(3).await.unwrap();
     // The node never serves requests with the outdated rules.
     let response = async {
         loop {
-            match says(&cluster, 3, "see ACME-12345").await {
+            match send_chat(&cluster, 3, "see ACME-12345").await {
                 (503, _) => tokio::time::sleep(Duration::from_millis(20)).await,
                 response => return response,
             }
         }
     };
-    let (status, said) = tokio::time::timeout(PATIENCE, response).await.unwrap();
+    let (status, said) = tokio::time::timeout(TEST_TIMEOUT, response).await.unwrap();
     assert!(
         status == 400 && said.contains("firewall_blocked") && said.contains(r#"Guardrail \"ticket\""#),
         "{status} {said}"
     );
-    is_on_all(&cluster).await;
+    wait_for_rules_on_all(&cluster).await;
     assert_eq!(mode(&rules(&cluster, 3).await, "ticket"), "enforce");
 
     for node in 1..=3 {
@@ -94,20 +94,20 @@ async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
         cluster.nodes[node - 1].restart().await.unwrap();
     }
     cluster.refresh_clients();
-    is_on_all(&cluster).await;
+    wait_for_rules_on_all(&cluster).await;
     let after = rules(&cluster, 1).await;
     assert_eq!((after["version"].as_u64(), mode(&after, "ticket").as_str()), (Some(2), "enforce"), "{after}");
-    nobody_tells_what_rules_look_for(&cluster).await;
+    assert_rule_terms_not_leaked(&cluster).await;
 }
 
 #[tokio::test]
 async fn stats_have_masked_examples_of_all_nodes() {
-    let mut cluster = three().await;
-    done(&cluster.nodes[0], &["firewall", "set", "phone"]).await;
-    is_on_all(&cluster).await;
-    assert_eq!(says(&cluster, 2, "Okafor needs part no. 301-255-1180").await.0, 200);
-    assert_eq!(says(&cluster, 3, "call +44 20 7946 0958").await.0, 200);
-    let shown = said(&gateway(&cluster.nodes[0], &["firewall", "stats"]).await);
+    let mut cluster = start_cluster().await;
+    cli_json(&cluster.nodes[0], &["firewall", "set", "phone"]).await;
+    wait_for_rules_on_all(&cluster).await;
+    assert_eq!(send_chat(&cluster, 2, "Okafor needs part no. 301-255-1180").await.0, 200);
+    assert_eq!(send_chat(&cluster, 3, "call +44 20 7946 0958").await.0, 200);
+    let shown = output_text(&gateway(&cluster.nodes[0], &["firewall", "stats"]).await);
     for example in ["Xxxxxx xxxxx part no. [###-###-####]", "call [+## ## #### ####]"] {
         assert!(shown.contains(example), "{shown}");
     }
@@ -118,7 +118,7 @@ async fn stats_have_masked_examples_of_all_nodes() {
 }
 
 /// Asserts that neither the ledger's log nor the nodes' logs contain the terms that a rule matches.
-async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
+async fn assert_rule_terms_not_leaked(cluster: &Cluster) {
     let mut outputs: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();
     let root = cluster.clients[0].with_key(cluster.clients[0].admin_key());
     for path in ["audit", "events?last=100", "cluster/backup"] {
@@ -137,7 +137,7 @@ async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
 
 #[tokio::test]
 async fn neither_of_two_concurrent_changes_is_lost() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     for round in 0..5 {
         let names = [format!("one_{round}"), format!("two_{round}"), format!("three_{round}")];
         let set = |node: usize| {
@@ -146,10 +146,10 @@ async fn neither_of_two_concurrent_changes_is_lost() {
         };
         let (one, two, three) = tokio::join!(set(0), set(1), set(2));
         for output in [one, two, three] {
-            assert!(output.status.success(), "{}", said(&output));
+            assert!(output.status.success(), "{}", output_text(&output));
         }
     }
-    is_on_all(&cluster).await;
+    wait_for_rules_on_all(&cluster).await;
     let after = rules(&cluster, 2).await;
     assert_eq!(after["version"], 15);
     let custom_rules = after["rules"].as_array().unwrap().iter().filter(|rule| rule["kind"] == "pattern");
@@ -171,8 +171,8 @@ async fn neither_of_two_concurrent_changes_is_lost() {
 /// Simulates the state after a restore, because a backup contains none of the rules.
 #[tokio::test]
 async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
-    let mut cluster = three().await;
-    done(&cluster.nodes[0], &["firewall", "set", "email", "redact"]).await;
+    let mut cluster = start_cluster().await;
+    cli_json(&cluster.nodes[0], &["firewall", "set", "email", "redact"]).await;
     let kept = std::fs::read(cluster.nodes[0].data_dir().join(FILE)).unwrap();
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -182,30 +182,30 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
         node.restart().await.unwrap();
     }
     cluster.refresh_clients();
-    until(async || {
+    wait_until(async || {
         let (status, rules) = cluster.clients[0].admin(Method::GET, "/firewall", None).await.unwrap();
         status == 200 && rules["behind"] == json!([1, 2, 3])
     })
     .await;
     // Every node knows that rules exist, but no node has their content.
     for node in 1..=3 {
-        let (status, said) = says(&cluster, node, "hello").await;
+        let (status, said) = send_chat(&cluster, node, "hello").await;
         assert!(status == 503 && said.contains("Guardrails are temporarily unavailable"), "{status} {said}");
     }
     let rejected = gateway(&cluster.nodes[0], &["firewall", "set", "email", "monitor"]).await;
     assert!(
-        rejected.status.code() == Some(6) && said(&rejected).contains("gateway guardrail delete all"),
+        rejected.status.code() == Some(6) && output_text(&rejected).contains("gateway guardrail delete all"),
         "{}",
-        said(&rejected)
+        output_text(&rejected)
     );
 
     // Once one node has the rules again, all nodes receive them.
     cluster.nodes[1].kill9().await.unwrap();
     std::fs::write(cluster.nodes[1].data_dir().join(FILE), &kept).unwrap();
     cluster.restart(2).await.unwrap();
-    is_on_all(&cluster).await;
+    wait_for_rules_on_all(&cluster).await;
     assert_eq!(mode(&rules(&cluster, 3).await, "email"), "redact");
-    assert_eq!(says(&cluster, 3, "hello").await.0, 200);
+    assert_eq!(send_chat(&cluster, 3, "hello").await.0, 200);
 
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -216,8 +216,8 @@ async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     }
     cluster.refresh_clients();
     cluster.leader().await.unwrap();
-    done(&cluster.nodes[2], &["firewall", "remove", "all", "--yes"]).await;
-    is_on_all(&cluster).await;
+    cli_json(&cluster.nodes[2], &["firewall", "remove", "all", "--yes"]).await;
+    wait_for_rules_on_all(&cluster).await;
     assert_eq!(mode(&rules(&cluster, 1).await, "email"), "disabled");
 }
 
@@ -232,13 +232,13 @@ async fn a_cluster_has_rules_once_it_is_raised_to_their_feature_level() {
     let config = config.pool(Pool::new("quick", "").set("dialect", "loopback"));
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     let rejected = gateway(&node, &["firewall", "set", "email", "monitor"]).await;
-    let text = said(&rejected);
+    let text = output_text(&rejected);
     assert!(
         rejected.status.code() == Some(6) && text.contains("then run `gateway cluster upgrade finalize`"),
         "{text}"
     );
     assert!(!data.join(FILE).exists());
-    done(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
-    let set = done(&node, &["firewall", "set", "email", "monitor"]).await;
+    cli_json(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
+    let set = cli_json(&node, &["firewall", "set", "email", "monitor"]).await;
     assert_eq!((set["version"].as_u64(), mode(&set, "email").as_str()), (Some(1), "monitor"), "{set}");
 }

@@ -1,8 +1,8 @@
 //! Limits apply from a caller's first request, and the gateway's own output estimate never makes a small request too large.
 
 use crate::batches::create;
-use crate::command::done;
-use crate::rig::{app, begin, client_with, served, sized, until, waiting};
+use crate::command::cli_json;
+use crate::rig::{app, client_with, sized_body, spawn_chat, upstream_prompts, wait_for_queued, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::client::chat_body;
@@ -64,13 +64,13 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
         assert_too_large(&app.client.chat(&chat_body(model, "hi", 101)).await.unwrap(), &format!("model \"{model}\""));
         assert_eq!(app.client.chat(&uncapped(model, "hi")).await.unwrap().status, 200, "{model}");
     }
-    assert_eq!(served(&app.upstream), ["hi"; 20]);
+    assert_eq!(upstream_prompts(&app.upstream), ["hi"; 20]);
     assert!(app.upstream.calls().iter().all(|call| call.json()["max_tokens"].is_null()), "no cap was added");
 
     // Output beyond the lowered estimate is charged, so the next request has to wait for it.
     let client = client_with(&app, json!({ "name": "writer", "tpm": 100 })).await;
     assert_eq!(client.chat(&uncapped("m", "essay")).await.unwrap().status, 200);
-    until(async || {
+    wait_until(async || {
         let next = client.chat(&uncapped("m", "hi")).await.unwrap();
         next.status == 429 && next.header("retry-after").parse::<u64>().unwrap() > 400
     })
@@ -91,26 +91,26 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
     let line = |id, text| json!({ "custom_id": id, "method": "POST", "url": "/v1/chat/completions", "body": uncapped("m", text) });
     let batch = create(&client, &format!("{}\n{}\n", line("long", &long), line("short", "hi"))).await;
     let shown = async || client.send(client.request(Method::GET, &batch)).await.unwrap().json();
-    until(async || shown().await["status"] == "completed").await;
+    wait_until(async || shown().await["status"] == "completed").await;
     assert_eq!(shown().await["request_counts"], json!({ "total": 2, "completed": 1, "failed": 1 }));
-    assert_eq!(served(&app.upstream), ["hi"]);
+    assert_eq!(upstream_prompts(&app.upstream), ["hi"]);
 }
 
 #[tokio::test]
 async fn a_lowered_limit_applies_to_the_next_request_and_to_queued_ones() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "lowered", "tpm": 100_000 })).await;
-    let running = begin(&client, sized("m", "running", 500), &[]);
+    let running = spawn_chat(&client, sized_body("m", "running", 500), &[]);
     app.upstream.wait_in_flight(1).await;
-    done(&app.gateway, &["key", "update", "lowered", "--tpm", "100"]).await;
-    assert_too_large(&client.chat(&sized("m", "next", 500)).await.unwrap(), "API key \"lowered\"");
+    cli_json(&app.gateway, &["key", "update", "lowered", "--tpm", "100"]).await;
+    assert_too_large(&client.chat(&sized_body("m", "next", 500)).await.unwrap(), "API key \"lowered\"");
 
-    let queued = begin(&app.client, sized("m", "queued", 500), &[]);
-    waiting(&app.client, 1).await;
+    let queued = spawn_chat(&app.client, sized_body("m", "queued", 500), &[]);
+    wait_for_queued(&app.client, 1).await;
     app.client.set_pool("m", &json!({ "tokens_per_min": 100 })).await.unwrap();
     assert_too_large(&queued.await.unwrap(), "model \"m\"");
     app.upstream.open();
     assert_eq!(running.await.unwrap().status, 200);
-    assert_eq!(app.client.chat(&sized("m", "fits", 100)).await.unwrap().status, 200);
-    assert_eq!(served(&app.upstream), ["running", "fits"]);
+    assert_eq!(app.client.chat(&sized_body("m", "fits", 100)).await.unwrap().status, 200);
+    assert_eq!(upstream_prompts(&app.upstream), ["running", "fits"]);
 }

@@ -45,7 +45,7 @@ async fn a_403_is_passed_through_until_three_callers_get_it_and_no_request_succe
         }
         if expected == key_rejected {
             // The ledger records the failure after a short delay.
-            crate::rig::until(async || {
+            crate::rig::wait_until(async || {
                 app.client.admin(reqwest::Method::GET, "/circuits/m", None).await.unwrap().1["state"] == "open"
             })
             .await;

@@ -1,7 +1,7 @@
 //! Tests the items that the project's founding document explicitly promises: its configuration file and its `make`
 //! targets.
 
-use crate::rig::{GATEWAYD, PATIENCE};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -11,7 +11,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
@@ -32,11 +32,11 @@ async fn a_node_starts_with_the_original_configuration_file_unchanged() {
 #[test]
 fn make_defines_and_lists_every_documented_target() {
     let make = |args: &[&str]| Command::new("make").args(args).current_dir(root()).output().unwrap();
-    let listed = said(&make(&[]));
+    let listed = output_text(&make(&[]));
     for target in ["start", "d-start", "check", "gfr", "bt", "db-migrate", "test"] {
         assert!(listed.lines().any(|line| line.starts_with(&format!("  make {target} "))), "{target}: {listed}");
         let would = make(&["--dry-run", target]);
-        assert!(would.status.success() && !would.stdout.is_empty(), "{target}: {}", said(&would));
+        assert!(would.status.success() && !would.stdout.is_empty(), "{target}: {}", output_text(&would));
     }
 }
 
@@ -49,7 +49,7 @@ async fn a_forced_restart_stops_the_previous_gateway_and_starts_a_new_one() {
         script.arg(root().join("config/dev/restart.sh")).env("BIN", Path::new(GATEWAYD).parent().unwrap());
         script.env("DATA", dir.path()).env("LISTEN", "127.0.0.1:0");
         // The background process keeps the shell's output open.
-        let status = tokio::time::timeout(PATIENCE, script.stdout(std::process::Stdio::null()).status()).await;
+        let status = tokio::time::timeout(TEST_TIMEOUT, script.stdout(std::process::Stdio::null()).status()).await;
         assert!(status.unwrap().unwrap().success());
         let ready: Value = serde_json::from_slice(&std::fs::read(dir.path().join("ready.json")).unwrap()).unwrap();
         ready["pid"].as_u64().unwrap()
@@ -78,9 +78,9 @@ async fn a_database_is_migrated_before_the_first_node_starts() {
     };
     for url in [&url, &url, ""] {
         let output = migrate(url);
-        assert!(output.status.success(), "{}", said(&output));
+        assert!(output.status.success(), "{}", output_text(&output));
     }
     assert!(std::fs::metadata(dir.path().join("identity.db")).unwrap().len() > 100_000, "a file has all tables");
     let unknown = migrate(&url.replace("/early", "/none"));
-    assert!(unknown.status.code() == Some(2) && said(&unknown).contains("none"), "{}", said(&unknown));
+    assert!(unknown.status.code() == Some(2) && output_text(&unknown).contains("none"), "{}", output_text(&unknown));
 }

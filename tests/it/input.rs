@@ -6,8 +6,8 @@
 mod cases;
 mod upstreams;
 
-use crate::rig::{PATIENCE, app, begin, idle, replies, report, sized};
-use cases::Wire;
+use crate::rig::{TEST_TIMEOUT, app, join_replies, report, sized_body, spawn_chat, wait_until_idle};
+use cases::RequestFactory;
 use serde_json::Value;
 use std::time::Duration;
 use support::{RawConn, RawReply, TestApp};
@@ -19,7 +19,7 @@ pub(crate) enum SendMode {
     /// Sends all bytes at once, and then closes the write side of the connection.
     Closed(Vec<u8>),
     /// Sends the head, and then repeats the chunk up to the given number of times, until the gateway responds.
-    Pour(Vec<u8>, Vec<u8>, usize),
+    Flood(Vec<u8>, Vec<u8>, usize),
     /// Sends the head, and then single bytes with pauses between them, until the gateway responds.
     Drip(Vec<u8>),
 }
@@ -39,7 +39,7 @@ pub(crate) enum Expect {
     Admin(u16, &'static str),
     /// The given status without a body, followed by a closed connection. Applies to input that the gateway cannot parse
     /// as HTTP.
-    Bare(u16),
+    StatusOnly(u16),
     /// A closed connection without a response.
     Closed,
     /// Either a successful response or a closed connection. A client that half-closes may be treated as disconnected,
@@ -48,7 +48,7 @@ pub(crate) enum Expect {
     /// A stream that is interrupted by an error event with the given code.
     BrokenStream(&'static str),
     /// The upstream's own response, with the given status and headers.
-    Passed(u16, &'static [(&'static str, &'static str)]),
+    PassedThrough(u16, &'static [(&'static str, &'static str)]),
 }
 
 /// One entry in the table of test cases.
@@ -75,7 +75,7 @@ async fn exchange(address: &str, send: &SendMode) -> (Option<RawReply>, RawConn)
             let _ = conn.send(bytes).await;
             let _ = conn.finish().await;
         }
-        SendMode::Pour(head, piece, times) => {
+        SendMode::Flood(head, piece, times) => {
             let _ = conn.send(head).await;
             conn.send_repeated(piece, *times).await;
         }
@@ -88,10 +88,10 @@ async fn exchange(address: &str, send: &SendMode) -> (Option<RawReply>, RawConn)
 }
 
 async fn check(address: &str, case: &Case) -> Result<(), String> {
-    let exchanged = tokio::time::timeout(PATIENCE, exchange(address, &case.send)).await;
+    let exchanged = tokio::time::timeout(TEST_TIMEOUT, exchange(address, &case.send)).await;
     let (reply, mut conn) = exchanged.map_err(|_| format!("{}: neither a reply nor a close", case.name))?;
     let closed = async |conn: &mut RawConn| {
-        let rest = tokio::time::timeout(PATIENCE, conn.read_until_closed()).await;
+        let rest = tokio::time::timeout(TEST_TIMEOUT, conn.read_until_closed()).await;
         rest.map(drop).map_err(|_| format!("{}: the connection stayed open", case.name))
     };
     let Some(reply) = reply else {
@@ -101,17 +101,18 @@ async fn check(address: &str, case: &Case) -> Result<(), String> {
         };
     };
     let shown = || String::from_utf8_lossy(&reply.body).chars().take(300).collect::<String>();
-    judge(&case.expect, &reply).map_err(|reason| format!("{}: {reason}: {} {}", case.name, reply.status, shown()))?;
-    if matches!(case.expect, Expect::Bare(_)) { closed(&mut conn).await } else { Ok(()) }
+    check_reply(&case.expect, &reply)
+        .map_err(|reason| format!("{}: {reason}: {} {}", case.name, reply.status, shown()))?;
+    if matches!(case.expect, Expect::StatusOnly(_)) { closed(&mut conn).await } else { Ok(()) }
 }
 
-fn judge(expect: &Expect, reply: &RawReply) -> Result<(), String> {
+fn check_reply(expect: &Expect, reply: &RawReply) -> Result<(), String> {
     let body = reply.json();
     let status = reply.status;
     let error = &body["error"];
     let (seen, wanted) = match *expect {
         Expect::Served | Expect::ServedOrClosed => {
-            return same((status, body["object"].as_str()), (200, Some("chat.completion")));
+            return check_equal((status, body["object"].as_str()), (200, Some("chat.completion")));
         }
         Expect::Openai(status, code, param) => {
             let text = |name: &str| if error[name].is_null() { Some("") } else { error[name].as_str() };
@@ -121,42 +122,42 @@ fn judge(expect: &Expect, reply: &RawReply) -> Result<(), String> {
             (vec![body["type"].as_str(), error["type"].as_str()], (status, vec![Some("error"), Some(kind)]))
         }
         Expect::Gemini(status, name) => {
-            same(error["code"].as_u64(), Some(u64::from(status)))?;
+            check_equal(error["code"].as_u64(), Some(u64::from(status)))?;
             (vec![error["status"].as_str()], (status, vec![Some(name)]))
         }
         Expect::Admin(status, code) => (vec![error["code"].as_str()], (status, vec![Some(code)])),
-        Expect::Bare(wanted) => return same((status, reply.body.len()), (wanted, 0)),
+        Expect::StatusOnly(wanted) => return check_equal((status, reply.body.len()), (wanted, 0)),
         Expect::Closed => return Err("a reply, not a close".to_owned()),
-        Expect::BrokenStream(code) => return broken_stream(reply, code),
-        Expect::Passed(wanted, headers) => {
-            same(status, wanted)?;
-            same(error.is_object(), true)?;
-            return headers.iter().try_for_each(|(name, value)| same(reply.header(name), *value));
+        Expect::BrokenStream(code) => return check_broken_stream(reply, code),
+        Expect::PassedThrough(wanted, headers) => {
+            check_equal(status, wanted)?;
+            check_equal(error.is_object(), true)?;
+            return headers.iter().try_for_each(|(name, value)| check_equal(reply.header(name), *value));
         }
     };
-    same((status, seen), wanted)?;
-    same(error["message"].as_str().is_some_and(|message| !message.is_empty() && message.len() < 1_000), true)?;
-    same(reply.header("content-type"), "application/json")?;
-    same(reply.header("x-request-id").is_empty(), false)
+    check_equal((status, seen), wanted)?;
+    check_equal(error["message"].as_str().is_some_and(|message| !message.is_empty() && message.len() < 1_000), true)?;
+    check_equal(reply.header("content-type"), "application/json")?;
+    check_equal(reply.header("x-request-id").is_empty(), false)
 }
 
-fn broken_stream(reply: &RawReply, code: &str) -> Result<(), String> {
+fn check_broken_stream(reply: &RawReply, code: &str) -> Result<(), String> {
     let text = String::from_utf8_lossy(&reply.body).into_owned();
     let events = text.split("\n\n").filter_map(|event| event.strip_prefix("data: "));
     let events = events.filter_map(|data| serde_json::from_str::<Value>(data).ok());
     let errors: Vec<Value> =
         events.map(|event| event["error"]["code"].clone()).filter(|code| !code.is_null()).collect();
-    same(reply.status, 200)?;
-    same(text.contains("[DONE]"), false)?;
-    same(errors.first().and_then(Value::as_str), Some(code))
+    check_equal(reply.status, 200)?;
+    check_equal(text.contains("[DONE]"), false)?;
+    check_equal(errors.first().and_then(Value::as_str), Some(code))
 }
 
-fn same<T: PartialEq + std::fmt::Debug>(seen: T, wanted: T) -> Result<(), String> {
+fn check_equal<T: PartialEq + std::fmt::Debug>(seen: T, wanted: T) -> Result<(), String> {
     if seen == wanted { Ok(()) } else { Err(format!("{seen:?}, not {wanted:?}")) }
 }
 
 /// Starts a gateway with short timeouts, small size limits and four concurrency permits.
-async fn impatient() -> TestApp {
+async fn start_with_tight_limits() -> TestApp {
     let pool = |pool: support::Pool| pool.concurrent(4).tokens_per_sec(10_000_000).burst_tokens(10_000_000);
     let app = app().pool("m", pool).pool("wild-*", |pool| pool).script(upstreams::script());
     app.set("http.max_body_bytes", 32 << 20)
@@ -174,8 +175,8 @@ async fn impatient() -> TestApp {
 
 #[tokio::test]
 async fn bad_input_is_rejected_properly_and_leaks_nothing() {
-    let app = impatient().await;
-    let factory = Wire { key: app.client.key().to_owned() };
+    let app = start_with_tight_limits().await;
+    let factory = RequestFactory { key: app.client.key().to_owned() };
     let table: Vec<Case> = [
         cases::bodies(&factory),
         cases::framing(&factory),
@@ -195,7 +196,7 @@ async fn bad_input_is_rejected_properly_and_leaks_nothing() {
         for case in &table {
             problems.extend(check(app.gateway.address(), case).await.err());
         }
-        idle(&app.client).await;
+        wait_until_idle(&app.client).await;
         resident.push(app.gateway.rss_kb().unwrap() / 1_024);
     }
     problems.sort();
@@ -206,17 +207,18 @@ async fn bad_input_is_rejected_properly_and_leaks_nothing() {
 
     // No permit has leaked: four requests run concurrently, and a fifth would wait.
     app.upstream.set(support::Reply::tokens(1).held_at("after"));
-    let four: Vec<_> = (0..4).map(|i| begin(&app.client, sized("m", &format!("after {i}"), 100), &[])).collect();
+    let four: Vec<_> =
+        (0..4).map(|i| spawn_chat(&app.client, sized_body("m", &format!("after {i}"), 100), &[])).collect();
     app.upstream.wait_in_flight(4).await;
     app.upstream.open_at("after");
-    assert!(replies(four).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(four).await.iter().all(|reply| reply.status == 200));
     assert!(!app.gateway.log().contains("panicked"), "{}", app.gateway.log());
 }
 
 #[tokio::test]
 async fn garbage_after_a_request_does_not_affect_its_response() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(support::Reply::tokens(2)).start().await.unwrap();
-    let factory = Wire { key: app.client.key().to_owned() };
+    let factory = RequestFactory { key: app.client.key().to_owned() };
     for garbage in ["\0\0\0\r\n\r\n", "POST /v1/chat/completions HTTP/1.1\r\nContent-Length: x\r\n\r\n"] {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
         conn.send(&[factory.chat("").as_slice(), garbage.as_bytes()].concat()).await.unwrap();
@@ -227,16 +229,16 @@ async fn garbage_after_a_request_does_not_affect_its_response() {
             assert_eq!((second.status, second.body.len()), (400, 0));
             conn.read_until_closed().await;
         };
-        tokio::time::timeout(PATIENCE, answered).await.unwrap();
+        tokio::time::timeout(TEST_TIMEOUT, answered).await.unwrap();
     }
     // Two valid pipelined requests get two responses, in order.
     let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
     conn.send(&factory.chat("").repeat(2)).await.unwrap();
     for _ in 0..2 {
-        let reply = tokio::time::timeout(PATIENCE, conn.reply()).await.unwrap().unwrap();
+        let reply = tokio::time::timeout(TEST_TIMEOUT, conn.reply()).await.unwrap().unwrap();
         assert_eq!(reply.status, 200);
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -245,13 +247,13 @@ async fn a_client_that_does_not_read_loses_its_permit_to_the_next() {
     // The response is far larger than the socket buffers.
     let flood = support::Reply { tokens_per_chunk: 10_000, ..support::Reply::tokens(10_000_000) };
     let app = app.script(flood).start().await.unwrap();
-    let factory = Wire { key: app.client.key().to_owned() };
+    let factory = RequestFactory { key: app.client.key().to_owned() };
     let mut non_reader = RawConn::open(app.gateway.address()).await.unwrap();
     non_reader.send(&factory.chat(r#","stream":true,"max_tokens":10000000"#)).await.unwrap();
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     app.upstream.set(support::Reply::tokens(1));
-    assert_eq!(app.client.chat(&sized("m", "next", 100)).await.unwrap().status, 200);
-    idle(&app.client).await;
+    assert_eq!(app.client.chat(&sized_body("m", "next", 100)).await.unwrap().status, 200);
+    wait_until_idle(&app.client).await;
     drop(non_reader);
 }
 
@@ -260,7 +262,7 @@ async fn clients_that_disconnect_at_any_point_leak_nothing() {
     let app = app().pool("m", |pool| pool.concurrent(4)).set("upstream.cancel_grace_ms", 50);
     let slow = support::Reply { chunk_delay_ms: 2, ..support::Reply::tokens(10) };
     let app = app.script(slow).start().await.unwrap();
-    let factory = Wire { key: app.client.key().to_owned() };
+    let factory = RequestFactory { key: app.client.key().to_owned() };
     let request = factory.chat(r#","stream":true"#);
     for i in 0..120_usize {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
@@ -268,12 +270,12 @@ async fn clients_that_disconnect_at_any_point_leak_nothing() {
         let sent = if i < 60 { request.len() * i / 60 } else { request.len() };
         conn.send(&request[..sent]).await.unwrap();
         if i >= 60 {
-            tokio::time::timeout(PATIENCE, conn.wait_bytes((i - 60) * 40)).await.unwrap();
+            tokio::time::timeout(TEST_TIMEOUT, conn.wait_bytes((i - 60) * 40)).await.unwrap();
         }
         if i.is_multiple_of(2) { conn.reset().unwrap() } else { drop(conn) }
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert!(!app.gateway.log().contains("panicked"), "{}", app.gateway.log());
-    let four: Vec<_> = (0..4).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
-    assert!(replies(four).await.iter().all(|reply| reply.status == 200));
+    let four: Vec<_> = (0..4).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i}"), 100), &[])).collect();
+    assert!(join_replies(four).await.iter().all(|reply| reply.status == 200));
 }

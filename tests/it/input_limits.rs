@@ -1,8 +1,8 @@
 //! One request has a bounded cost: structure over a limit is rejected before it is parsed, and large real requests are still served.
 
 use crate::batches;
-use crate::rig::{app, client_with, idle};
-use crate::user_management::done;
+use crate::rig::{app, client_with, wait_until_idle};
+use crate::user_management::run_line_json;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient};
@@ -45,7 +45,7 @@ async fn requests_over_a_limit_are_rejected_and_large_real_requests_are_served()
         "http.max_bodies_mb",
     );
     let line = format!(r#"{{"custom_id":"a","body":{}}}"#, request("tools", 10_001));
-    let batch = batches::ended(client, &batches::create(client, &line).await).await;
+    let batch = batches::wait_for_end(client, &batches::create(client, &line).await).await;
     let errors = format!("/v1/files/{}/content", batch["error_file_id"].as_str().unwrap());
     assert_rejected(&client.send(client.request(Method::GET, &errors)).await.unwrap(), 200, "10,000 tools");
     assert_eq!(app.upstream.stats().requests, 0);
@@ -62,13 +62,13 @@ async fn requests_over_a_limit_are_rejected_and_large_real_requests_are_served()
     let reply = post(client, "/v1/embeddings", token_ids).await;
     assert_eq!(reply.status, 200, "{}", reply.json());
 
-    done(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
     let addresses = |count: usize| support::client::chat_body("m", &"a@corp.de ".repeat(count), 5).to_string();
     assert_rejected(&post(client, "/v1/chat/completions", addresses(100_001)).await, 400, "100,000 matches");
     assert_eq!(post(client, "/v1/chat/completions", addresses(100)).await.status, 200);
-    idle(client).await;
+    wait_until_idle(client).await;
     client
-        .metrics_until(crate::rig::PATIENCE, |metrics| metrics.sum("tokligence_request_body_bytes", &[]) == 0.0)
+        .metrics_until(crate::rig::TEST_TIMEOUT, |metrics| metrics.sum("tokligence_request_body_bytes", &[]) == 0.0)
         .await
         .unwrap();
 }

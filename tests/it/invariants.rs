@@ -15,7 +15,7 @@ fn files_with(folders: &[&str], is_match: fn(&str) -> bool) -> BTreeSet<String> 
     sources.filter(|(_, text)| has_match(text)).map(|(path, _)| path).collect()
 }
 
-fn named(names: &[&str]) -> BTreeSet<String> {
+fn name_set(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|&name| name.to_owned()).collect()
 }
 
@@ -48,7 +48,7 @@ fn the_environment_is_read_only_where_documented() {
         "node/src/daemon/log.rs",
         "node/src/daemon/migrate.rs",
     ];
-    assert_eq!(readers, named(&known));
+    assert_eq!(readers, name_set(&known));
 }
 
 #[test]
@@ -71,5 +71,5 @@ fn an_error_becomes_http_in_one_place() {
     let is_own = |line: &str| line.contains("status_mut() = StatusCode::") && !line.contains("from_u16");
     let writers = files_with(&["api/src/", "crates/serving/engine/src/"], is_own);
     // A node that shuts down before it has a response returns only a status code.
-    assert_eq!(writers, named(&["api/src/server.rs"]));
+    assert_eq!(writers, name_set(&["api/src/server.rs"]));
 }

@@ -1,7 +1,9 @@
 //! Tests large real-world requests. They reach models in every API format, queue within a memory limit, and may upload
 //! slowly. A rejected client receives the reason.
 
-use crate::rig::{PATIENCE, app, begin, client_with, idle, replies, until, waiting};
+use crate::rig::{
+    TEST_TIMEOUT, app, client_with, join_replies, spawn_chat, wait_for_queued, wait_until, wait_until_idle,
+};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use support::client::chat_body;
@@ -10,7 +12,7 @@ use tokio::time::Instant;
 
 const MB: usize = 1 << 20;
 
-fn with_picture(model: &str, bytes: usize) -> Json {
+fn body_with_image(model: &str, bytes: usize) -> Json {
     let image = format!("data:image/png;base64,{}", "iVBORw0K".repeat(bytes / 8));
     let content = json!([{"type": "text", "text": "see"}, {"type": "image_url", "image_url": {"url": image}}]);
     json!({"model": model, "max_tokens": 5, "messages": [{"role": "user", "content": content}]})
@@ -19,7 +21,7 @@ fn with_picture(model: &str, bytes: usize) -> Json {
 #[tokio::test]
 async fn a_20_mb_image_reaches_a_model_of_another_dialect() {
     let app = app().pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
-    let body = with_picture("claude", 20 * MB);
+    let body = body_with_image("claude", 20 * MB);
     for _ in 0..2 {
         let reply = app.client.chat(&body).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.text());
@@ -27,41 +29,41 @@ async fn a_20_mb_image_reaches_a_model_of_another_dialect() {
     let received = app.upstream.calls().last().unwrap().json();
     let source = &received["messages"][0]["content"][1]["source"];
     assert_eq!((source["type"].as_str(), source["data"].as_str().map(str::len)), (Some("base64"), Some(20 * MB)));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
-async fn bounded() -> TestApp {
+async fn start_with_memory_limit() -> TestApp {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("http.max_bodies_mb", 16);
     app.script(Reply::tokens(1).held()).start().await.unwrap()
 }
 
 /// Sends a request that must be rejected, and returns the status and the `Retry-After` value.
-async fn refused(client: &GatewayClient, body: &Json) -> (u16, u64) {
+async fn expect_rejection(client: &GatewayClient, body: &Json) -> (u16, u64) {
     let reply = client.chat(body).await.unwrap();
     (reply.status, reply.header("retry-after").parse().unwrap())
 }
 
 #[tokio::test]
 async fn queued_bodies_are_bounded_and_small_requests_proceed() {
-    let app = bounded().await;
-    let large = with_picture("m", MB);
+    let app = start_with_memory_limit().await;
+    let large = body_with_image("m", MB);
     // One request runs and the others queue, until the key uses half of the memory limit.
-    let mut sent: Vec<_> = (0..7).map(|_| begin(&app.client, large.clone(), &[])).collect();
-    waiting(&app.client, 6).await;
-    let (status, after) = refused(&app.client, &with_picture("m", 2 * MB)).await;
+    let mut sent: Vec<_> = (0..7).map(|_| spawn_chat(&app.client, large.clone(), &[])).collect();
+    wait_for_queued(&app.client, 6).await;
+    let (status, after) = expect_rejection(&app.client, &body_with_image("m", 2 * MB)).await;
     assert_eq!((status, (1..=30).contains(&after)), (429, true), "{after}");
-    sent.push(begin(&app.client, chat_body("m", "hello", 5), &[]));
-    waiting(&app.client, 7).await;
+    sent.push(spawn_chat(&app.client, chat_body("m", "hello", 5), &[]));
+    wait_for_queued(&app.client, 7).await;
     // Another key can still queue requests, up to the overall limit.
     let other = client_with(&app, json!({"name": "other"})).await;
-    sent.extend((0..4).map(|_| begin(&other, large.clone(), &[])));
-    waiting(&app.client, 11).await;
+    sent.extend((0..4).map(|_| spawn_chat(&other, large.clone(), &[])));
+    wait_for_queued(&app.client, 11).await;
     let third = client_with(&app, json!({"name": "third"})).await;
-    assert_eq!(refused(&third, &with_picture("m", 7 * MB)).await.0, 503);
+    assert_eq!(expect_rejection(&third, &body_with_image("m", 7 * MB)).await.0, 503);
     app.upstream.open();
-    assert!(replies(sent).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
-    assert_eq!(app.client.chat(&with_picture("m", 7 * MB)).await.unwrap().status, 200, "all of it is free again");
+    assert!(join_replies(sent).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
+    assert_eq!(app.client.chat(&body_with_image("m", 7 * MB)).await.unwrap().status, 200, "all of it is free again");
 }
 
 fn head(path: &str, key: &str, length: usize) -> Vec<u8> {
@@ -78,7 +80,7 @@ async fn write_first(app: &TestApp, path: &str, key: &str, length: usize) -> Raw
         }
         conn.reply().await.expect("a reply")
     };
-    tokio::time::timeout(PATIENCE, exchange).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, exchange).await.unwrap()
 }
 
 #[tokio::test]
@@ -94,7 +96,7 @@ async fn a_client_that_writes_before_reading_receives_the_rejection_reason() {
         let reply = write_first(&app, path, key, 24 * MB).await;
         assert_eq!((reply.status, reply.json()["error"]["message"].is_string()), (status, true), "{path}");
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -116,7 +118,7 @@ async fn a_slow_upload_is_allowed_while_it_makes_progress() {
             }
             conn.reply().await.expect("a reply").status
         };
-        assert_eq!(tokio::time::timeout(PATIENCE, send).await.unwrap(), status);
+        assert_eq!(tokio::time::timeout(TEST_TIMEOUT, send).await.unwrap(), status);
         assert!(started.elapsed() > Duration::from_secs(1));
     }
 }
@@ -137,9 +139,9 @@ async fn a_probe_stream_closes_the_circuit_with_its_first_event() {
             }
         }
     };
-    let mut live = tokio::time::timeout(PATIENCE, opened).await.unwrap();
+    let mut live = tokio::time::timeout(TEST_TIMEOUT, opened).await.unwrap();
     live.next().await.unwrap().expect("a first event");
-    until(async || app.client.chat(&chat_body("m", "next", 1)).await.unwrap().status == 200).await;
+    wait_until(async || app.client.chat(&chat_body("m", "next", 1)).await.unwrap().status == 200).await;
     assert!(app.upstream.stats().in_flight > 0, "the stream is still open");
     drop(live);
 }

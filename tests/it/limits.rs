@@ -1,7 +1,7 @@
 //! Tests every limit on every scope. Key, user and team limits apply in the same way and in combination, and their
 //! windows reset.
 
-use crate::rig::{app, idle, prompt_tokens, sized, until};
+use crate::rig::{app, prompt_tokens, sized_body, wait_until, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -29,8 +29,8 @@ async fn two_keys(app: &TestApp, name: &str, limited_scope: &str, limits: &Value
     [first, second].map(|key| app.client.with_key(&key))
 }
 
-async fn ask(client: &GatewayClient) -> ChatReply {
-    client.chat(&sized("m", "x", 100)).await.unwrap()
+async fn send_chat(client: &GatewayClient) -> ChatReply {
+    client.chat(&sized_body("m", "x", 100)).await.unwrap()
 }
 
 #[tokio::test]
@@ -50,11 +50,11 @@ async fn each_limit_applies_to_keys_users_and_teams() {
         for scope in SCOPES {
             let case = format!("{name} of a {scope}").replace('\'', "");
             let [one, other] = two_keys(&app, &case, scope, &limits).await;
-            assert_eq!(ask(&one).await.status, 200, "{case}");
-            let rejected = ask(&one).await;
+            assert_eq!(send_chat(&one).await.status, 200, "{case}");
+            let rejected = send_chat(&one).await;
             assert_eq!((rejected.status, rejected.error_code().as_str()), (429, code), "{case}: {}", rejected.json());
             // A user or team limit also applies to the other key.
-            assert_eq!(ask(&other).await.status, if scope == "key" { 200 } else { 429 }, "{case}");
+            assert_eq!(send_chat(&other).await.status, if scope == "key" { 200 } else { 429 }, "{case}");
         }
     }
     // Requests that exceed a soft quota are still served.
@@ -62,10 +62,10 @@ async fn each_limit_applies_to_keys_users_and_teams() {
     for scope in SCOPES {
         let [one, _] = two_keys(&app, &format!("soft of a {scope}"), scope, &soft).await;
         for _ in 0..3 {
-            assert_eq!(ask(&one).await.status, 200, "{scope}");
+            assert_eq!(send_chat(&one).await.status, 200, "{scope}");
         }
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -74,8 +74,8 @@ async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
     for scope in SCOPES {
         let [one, _] = two_keys(&app, &format!("rps of a {scope}"), scope, &json!({ "rps": 1 })).await;
         // Of twenty concurrent requests that may wait less than twenty seconds, some are rejected.
-        let twenty = (0..20).map(|_| crate::rig::begin(&one, sized("m", "x", 100), &[])).collect();
-        let replies = crate::rig::replies(twenty).await;
+        let twenty = (0..20).map(|_| crate::rig::spawn_chat(&one, sized_body("m", "x", 100), &[])).collect();
+        let replies = crate::rig::join_replies(twenty).await;
         let passed = replies.iter().filter(|reply| reply.status == 200).count();
         assert!((1..20).contains(&passed), "{scope}: {passed} passed");
     }
@@ -83,12 +83,12 @@ async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
     for scope in SCOPES {
         let [one, other] = two_keys(&app, &format!("permit of a {scope}"), scope, &json!({ "concurrency": 1 })).await;
         let before = app.upstream.stats().in_flight;
-        let held = crate::rig::begin(&one, sized("m", "held", 100), &[]);
+        let held = crate::rig::spawn_chat(&one, sized_body("m", "held", 100), &[]);
         app.upstream.wait_in_flight(before + 1).await;
-        let rejected = ask(&one).await;
+        let rejected = send_chat(&one).await;
         assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"), "{scope}");
         if scope != "key" {
-            assert_eq!(ask(&other).await.status, 429, "{scope}");
+            assert_eq!(send_chat(&other).await.status, 429, "{scope}");
         }
         app.upstream.release(1);
         assert_eq!(held.await.unwrap().status, 200);
@@ -97,15 +97,15 @@ async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
 
 /// Sends 200 concurrent requests that cost two cents each. Returns the number served and the number rejected because
 /// the budget is exhausted.
-async fn two_hundred(client: &GatewayClient) -> (usize, usize) {
-    let calls = (0..200).map(|_| crate::rig::begin(client, sized("m", "x", 100), &[])).collect();
-    let replies = crate::rig::replies(calls).await;
+async fn send_200_concurrently(client: &GatewayClient) -> (usize, usize) {
+    let calls = (0..200).map(|_| crate::rig::spawn_chat(client, sized_body("m", "x", 100), &[])).collect();
+    let replies = crate::rig::join_replies(calls).await;
     let passed = replies.iter().filter(|reply| reply.status == 200).count();
     (passed, replies.iter().filter(|reply| reply.error_code() == "insufficient_quota").count())
 }
 
 /// Returns the only quota of the key `limited`.
-async fn used(app: &TestApp) -> Value {
+async fn limited_quota(app: &TestApp) -> Value {
     app.client.admin(Method::GET, "/quotas/key:limited", None).await.unwrap().1["quotas"][0].take()
 }
 
@@ -120,18 +120,18 @@ async fn a_one_dollar_daily_budget_pays_for_50_calls_and_50_more_the_next_day() 
     let key = app.client.create_key(&key).await.unwrap();
     for day in 1..=2 {
         let client = app.client.with_key(&key);
-        assert_eq!(two_hundred(&client).await, (50, 150), "day {day}");
+        assert_eq!(send_200_concurrently(&client).await, (50, 150), "day {day}");
         assert_eq!(app.upstream.stats().requests, 50 * day);
-        until(async || used(&app).await["pending"] == 0).await;
-        assert_eq!(used(&app).await["used"], 1_000_000_000, "a dollar, never $1.02");
+        wait_until(async || limited_quota(&app).await["pending"] == 0).await;
+        assert_eq!(limited_quota(&app).await["used"], 1_000_000_000, "a dollar, never $1.02");
         let agrees = async || app.client.admin(Method::GET, "/usage/verify", None).await.unwrap().1["agree"] == true;
-        until(agrees).await;
+        wait_until(agrees).await;
         if day == 1 {
             let config = std::fs::read_to_string(app.gateway.data_dir().with_extension("toml")).unwrap();
             assert!(config.contains("Pacific/Pago_Pago"));
             app.gateway.set_env("TOKLIGENCE_QUOTAS__TIME_ZONE", "Pacific/Kiritimati");
             app.restart().await.unwrap();
-            until(async || used(&app).await["used"] == 0).await;
+            wait_until(async || limited_quota(&app).await["used"] == 0).await;
         }
     }
 }
@@ -146,12 +146,12 @@ async fn a_monthly_budget_resets_as_soon_as_the_wall_clock_reaches_the_next_mont
     let key = json!({ "name": "limited", "budget_nano_usd": 1_000_000_000 });
     let client = app.client.with_key(&app.client.create_key(&key).await.unwrap());
     for months in 1..=3_u64 {
-        assert_eq!(two_hundred(&client).await, (50, 150), "month {months}");
-        until(async || used(&app).await["pending"] == 0).await;
-        assert_eq!(used(&app).await["used"], 1_000_000_000, "a dollar, never $1.02");
+        assert_eq!(send_200_concurrently(&client).await, (50, 150), "month {months}");
+        wait_until(async || limited_quota(&app).await["pending"] == 0).await;
+        assert_eq!(limited_quota(&app).await["used"], 1_000_000_000, "a dollar, never $1.02");
         // The node keeps running. Adding 32 days to any date reaches a later month.
         wall.set_ahead(Duration::from_secs(months * 32 * 86_400)).unwrap();
-        until(async || used(&app).await["used"] == 0).await;
+        wait_until(async || limited_quota(&app).await["used"] == 0).await;
     }
     assert_eq!(app.upstream.stats().requests, 150);
 }
@@ -161,7 +161,7 @@ async fn a_budget_truncates_no_response_until_it_is_nearly_exhausted() {
     // $0.10 pays for 100,000 output tokens.
     let left = [70_000_000, 40_000_000, 10_000_000, 2_224_000, 382_000];
     let key = json!({"name": "limited", "budget_day_nano_usd": 100_000_000});
-    is_cut_only_near_the_end(&key, left, [10_000, 2_224]).await;
+    assert_capped_only_near_the_end(&key, left, [10_000, 2_224]).await;
 }
 
 #[tokio::test]
@@ -169,12 +169,12 @@ async fn a_token_quota_truncates_no_response_until_it_is_nearly_exhausted() {
     // Each request also uses one input token.
     let left = [69_999, 39_998, 9_997, 2_220, 377];
     let key = json!({"name": "limited", "tokens_per_day": 100_000});
-    is_cut_only_near_the_end(&key, left, [9_997, 2_220].map(|left| left - prompt_tokens("x"))).await;
+    assert_capped_only_near_the_end(&key, left, [9_997, 2_220].map(|left| left - prompt_tokens("x"))).await;
 }
 
 /// Sends requests without an output cap until the key is rejected. `left` is the expected remaining quota after each
 /// response, and `cut` is the expected output cap of the last two requests.
-async fn is_cut_only_near_the_end(key: &Value, left: [u64; 5], cut: [u64; 2]) {
+async fn assert_capped_only_near_the_end(key: &Value, left: [u64; 5], cut: [u64; 2]) {
     let writes = |tokens: u64| {
         let usage = json!({"prompt_tokens": 1, "completion_tokens": tokens, "total_tokens": tokens + 1});
         Reply::default().usage(Usage::Raw(usage))
@@ -188,7 +188,7 @@ async fn is_cut_only_near_the_end(key: &Value, left: [u64; 5], cut: [u64; 2]) {
         app.upstream.set(writes(written));
         assert_eq!(client.chat(&ask).await.unwrap().status, 200);
         caps.push(app.upstream.calls().last().unwrap().json()["max_tokens"].as_u64());
-        until(async || used(&app).await["left"] == left).await;
+        wait_until(async || limited_quota(&app).await["left"] == left).await;
     }
     assert_eq!(caps, [None, None, None, Some(cut[0]), Some(cut[1])]);
     assert_eq!(client.chat(&ask).await.unwrap().error_code(), "insufficient_quota");

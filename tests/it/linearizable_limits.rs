@@ -1,17 +1,17 @@
 //! Tests pool limits as admin registers across three nodes: what a read returns, and the result of concurrent changes.
 
-use crate::rig::{GATEWAYD, PATIENCE};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT};
 use reqwest::Method;
 use serde_json::json;
 use support::{Cluster, ClusterBuilder};
 
-async fn three() -> Cluster {
+async fn start_cluster() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1)).start().await.unwrap()
 }
 
 /// Returns the concurrency limit that a node reports, or `None` if the node responds that it cannot determine the
 /// limit.
-async fn read(cluster: &Cluster, node: usize, query: &str) -> Option<u64> {
+async fn read_limit(cluster: &Cluster, node: usize, query: &str) -> Option<u64> {
     let path = format!("/pools/m{query}");
     let (status, pool) = cluster.clients[node - 1].admin(Method::GET, &path, None).await.unwrap();
     assert!(status == 200 || status == 503, "{status} {pool}");
@@ -21,7 +21,7 @@ async fn read(cluster: &Cluster, node: usize, query: &str) -> Option<u64> {
 /// A read must consult a majority first, because a partitioned leader does not know that it has been replaced.
 #[tokio::test]
 async fn a_partitioned_leader_never_returns_a_stale_limit() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     let old = cluster.leader().await.unwrap();
     let next = old % 3 + 1;
     cluster.isolate(old, true);
@@ -30,26 +30,26 @@ async fn a_partitioned_leader_never_returns_a_stale_limit() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, set).await.expect("the others find a leader");
-    assert_eq!(read(&cluster, old, "").await, None);
-    assert_eq!(read(&cluster, old, "?stale=true").await, Some(1));
-    assert_eq!(read(&cluster, next, "").await, Some(2));
+    tokio::time::timeout(TEST_TIMEOUT, set).await.expect("the others find a leader");
+    assert_eq!(read_limit(&cluster, old, "").await, None);
+    assert_eq!(read_limit(&cluster, old, "?stale=true").await, Some(1));
+    assert_eq!(read_limit(&cluster, next, "").await, Some(2));
     cluster.isolate(old, false);
     let seen = async {
         loop {
-            match read(&cluster, old, "").await {
+            match read_limit(&cluster, old, "").await {
                 Some(limit) => return limit,
                 None => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
             }
         }
     };
-    assert_eq!(tokio::time::timeout(PATIENCE, seen).await.expect("it hears of the new leader"), 2);
+    assert_eq!(tokio::time::timeout(TEST_TIMEOUT, seen).await.expect("it hears of the new leader"), 2);
 }
 
 /// If the node started, it would serve requests until the cluster detected it.
 #[tokio::test]
 async fn a_member_with_an_empty_disk_does_not_start() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     let victim = cluster.leader().await.unwrap() % 3;
     let node = &mut cluster.nodes[victim];
     node.kill9().await.unwrap();
@@ -69,7 +69,7 @@ async fn a_member_with_an_empty_disk_does_not_start() {
 /// serve without a cluster in the meantime. Running `replace` before `lost-disk` produces this case.
 #[tokio::test]
 async fn a_node_that_lost_its_data_learns_it_from_any_reachable_member() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     cluster.nodes[1].kill9().await.unwrap();
     let node = &mut cluster.nodes[0];
     node.kill9().await.unwrap();
@@ -80,19 +80,24 @@ async fn a_node_that_lost_its_data_learns_it_from_any_reachable_member() {
 
 #[tokio::test]
 async fn a_write_on_one_node_is_immediately_visible_on_all_others() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     for value in 2..20 {
         let writer = value as usize % 3;
         cluster.clients[writer].set_pool("m", &json!({"concurrent": value})).await.unwrap();
         for reader in 1..=3 {
-            assert_eq!(read(&cluster, reader, "").await, Some(value), "written at {}, read at {reader}", writer + 1);
+            assert_eq!(
+                read_limit(&cluster, reader, "").await,
+                Some(value),
+                "written at {}, read at {reader}",
+                writer + 1
+            );
         }
     }
 }
 
 #[tokio::test]
 async fn concurrent_changes_to_different_pool_limits_are_both_kept() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     for value in 1..=10_u64 {
         let one = json!({"concurrent": value});
         let other = json!({"rps": 100 + value});
@@ -107,7 +112,7 @@ async fn concurrent_changes_to_different_pool_limits_are_both_kept() {
 
 #[tokio::test]
 async fn one_of_two_changes_to_the_same_version_is_rejected() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     let (_, pool) = cluster.clients[0].admin(Method::GET, "/pools/m", None).await.unwrap();
     let change = |value: u64| json!({"concurrent": value, "version": pool["version"]});
     let one = change(7);
@@ -120,5 +125,5 @@ async fn one_of_two_changes_to_the_same_version_is_rejected() {
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 412]);
     let won = if one.0 == 200 { 7 } else { 8 };
-    assert_eq!(read(&cluster, 3, "").await, Some(won));
+    assert_eq!(read_limit(&cluster, 3, "").await, Some(won));
 }

@@ -3,7 +3,7 @@
 //! The data promptly causes an error in the client's API format, or is passed through unchanged. Each attempt has one
 //! usage record, and nothing panics.
 
-use crate::rig::{app, idle, usage_rows};
+use crate::rig::{app, usage_rows, wait_until_idle};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use support::{ChatReply, Reply, ReplyAction, Script, TestApp};
 
 const DIALECTS: [&str; 4] = ["openai", "anthropic", "gemini", "responses"];
-const SOON: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn start() -> TestApp {
     let mut builder = app().script(Script::default()).set("upstream.max_event_bytes", 65_536);
@@ -45,7 +45,10 @@ fn body(client: &str, model: &str, stream: bool) -> Value {
 
 async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
     let request = app.client.request(Method::POST, path).header("content-type", "application/json").body(body);
-    tokio::time::timeout(SOON, app.client.send(request)).await.expect("the request completes promptly").unwrap()
+    tokio::time::timeout(RESPONSE_TIMEOUT, app.client.send(request))
+        .await
+        .expect("the request completes promptly")
+        .unwrap()
 }
 
 /// Returns whether `reply` contains an error in the API format `client`.
@@ -70,7 +73,7 @@ fn parsed(text: &str) -> Option<Value> {
 }
 
 /// Returns malformed bodies that an upstream might send instead of a response, both streaming and non-streaming.
-fn nonsense() -> Vec<(&'static str, Vec<u8>)> {
+fn malformed_bodies() -> Vec<(&'static str, Vec<u8>)> {
     let deep =
         |open: &str, close: &str| format!("data: {}{}\n\n", open.repeat(20_000), close.repeat(20_000)).into_bytes();
     vec![
@@ -112,7 +115,7 @@ fn raw(content_type: &str, body: &[u8]) -> Reply {
 async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     let app = start().await;
     let mut ids = BTreeSet::new();
-    for (description, bytes) in nonsense() {
+    for (description, bytes) in malformed_bodies() {
         for stream in [false, true] {
             app.upstream.set(raw(if stream { "text/event-stream" } else { "application/json" }, &bytes));
             for client in DIALECTS {
@@ -134,7 +137,7 @@ async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     let rows: Vec<&str> = rows.iter().map(|row| row["request_id"].as_str().unwrap()).collect();
     assert_eq!(rows.len(), ids.len());
     assert!(rows.iter().all(|id| ids.contains(*id)));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert!(!app.gateway.log().contains("panicked"));
 }
 
@@ -167,6 +170,6 @@ async fn malformed_client_data_is_rejected_in_the_client_format_and_not_forwarde
         }
     }
     assert_eq!(app.upstream.stats().requests, 0);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert!(!app.gateway.log().contains("panicked"));
 }

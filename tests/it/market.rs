@@ -1,7 +1,7 @@
 //! Tests the marketplace, a selling gateway and a buying cluster of three nodes, each in a separate process.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, report, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, report, wait_until};
 use market_protocol::SigningKey;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -32,11 +32,11 @@ pub(crate) struct Seller {
 
 impl Seller {
     pub(crate) async fn start(market: &MarketplaceProcess, name: &str, usd_per_million: f64, permits: u32) -> Self {
-        Self::beside(market, name, usd_per_million, permits, "").await
+        Self::start_with_reference(market, name, usd_per_million, permits, "").await
     }
 
     /// Starts a seller whose offer specifies another seller's endpoint as its reference.
-    pub(crate) async fn beside(
+    pub(crate) async fn start_with_reference(
         market: &MarketplaceProcess,
         name: &str,
         usd_per_million: f64,
@@ -76,7 +76,7 @@ impl Seller {
         let admin = GatewayClient::new(&gateway.base_url(), "", ADMIN_KEY);
         let key = admin.create_key(&json!({ "name": "own" })).await.unwrap();
         let seller = Self { client: admin.with_key(&key), gateway, upstream, _dir: dir };
-        until(async || !seller.state().await["listed"]["llama"].is_null()).await;
+        wait_until(async || !seller.state().await["listed"]["llama"].is_null()).await;
         seller
     }
 
@@ -86,7 +86,7 @@ impl Seller {
 }
 
 /// Starts three nodes whose model `llama` is available only from the marketplace.
-pub(crate) async fn buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cluster {
+pub(crate) async fn start_buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
         .pool("own", |pool| pool)
@@ -105,62 +105,62 @@ pub(crate) async fn buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cl
     cluster.start().await.unwrap()
 }
 
-pub(crate) async fn market() -> MarketplaceProcess {
+pub(crate) async fn start_market() -> MarketplaceProcess {
     let market = MarketplaceProcess::start(program()).await.unwrap();
     market.request("PUT", "/models/llama", None, Value::Null).await.unwrap();
     market
 }
 
-pub(crate) fn asks(text: &str) -> Value {
+pub(crate) fn llama_body(text: &str) -> Value {
     chat_body("llama", text, 600)
 }
 
 /// Retries a request until it is served. The nodes learn about the marketplace, and which keys may buy, within seconds.
-pub(crate) async fn served(client: &GatewayClient, text: &str) -> ChatReply {
-    let mut last = client.chat(&asks(text)).await.unwrap();
+pub(crate) async fn chat_until_served(client: &GatewayClient, text: &str) -> ChatReply {
+    let mut last = client.chat(&llama_body(text)).await.unwrap();
     let asking = async {
         while last.status != 200 {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            last = client.chat(&asks(text)).await.unwrap();
+            last = client.chat(&llama_body(text)).await.unwrap();
         }
     };
-    let outcome = tokio::time::timeout(PATIENCE, asking).await;
+    let outcome = tokio::time::timeout(TEST_TIMEOUT, asking).await;
     outcome.unwrap_or_else(|_| panic!("never served: {}", last.json()));
     last
 }
 
 /// Waits until at least `count` responses are settled, and returns the marketplace's usage records.
-pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, count: usize) -> Vec<Value> {
+pub(crate) async fn wait_for_settled(market: &MarketplaceProcess, key: &str, count: usize) -> Vec<Value> {
     let rows = async || market.request("GET", "/usage", Some(key), Value::Null).await.unwrap()["usage"].clone();
-    until(async || rows().await.as_array().unwrap().len() >= count).await;
+    wait_until(async || rows().await.as_array().unwrap().len() >= count).await;
     rows().await.as_array().unwrap().clone()
 }
 
 /// Covers P3-BILL-001, P3-BILL-002, P3-PRIV-003, P3-ROUT-001 and P3-RATE-001.
 #[tokio::test]
 async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept_private() {
-    let market = market().await;
+    let market = start_market().await;
     let (costly, cheap) =
         tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
     let exact = Reply::tokens(500).prompt_tokens(1_000);
     [&costly, &cheap].into_iter().for_each(|seller| seller.upstream.set(exact.clone()));
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 3).await;
+    let cluster = start_buyers(&recorder, &key, 3).await;
 
     // No key is allowed to buy yet, so no request is sent.
-    let rejected = cluster.clients[0].chat(&asks("no")).await.unwrap();
+    let rejected = cluster.clients[0].chat(&llama_body("no")).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code()), (503, "no_supplier".to_owned()));
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     assert!(!recorder.sent().contains("/discover"), "nobody may buy, so nothing is looked for");
 
     let text = format!("the secret of the buyer{}", ".".repeat(965));
-    let reply = served(&cluster.clients[0], &text).await;
+    let reply = chat_until_served(&cluster.clients[0], &text).await;
     let endpoint = cheap.gateway.address();
     assert_eq!(reply.header("x-tokligence-provider"), format!("marketplace/{endpoint}"));
     assert_eq!(reply.header("x-tokligence-commission"), "0.0006");
     assert_eq!((cheap.upstream.stats().requests, costly.upstream.stats().requests), (1, 0));
-    let rows = settled(&market, &key, 1).await;
+    let rows = wait_for_settled(&market, &key, 1).await;
     let row_field = |field: &str| rows[0][field].as_u64().unwrap();
     assert_eq!(
         (rows[0]["state"].as_str(), row_field("cost_nano_usd"), row_field("commission_nano_usd")),
@@ -169,10 +169,10 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
 
     // The limit is three requests per day across all nodes. The buying gateway rejects the fourth.
     for client in &cluster.clients[1..] {
-        served(client, &text).await;
+        chat_until_served(client, &text).await;
     }
     for client in &cluster.clients {
-        let rejected = client.chat(&asks("one too many")).await.unwrap();
+        let rejected = client.chat(&llama_body("one too many")).await.unwrap();
         assert_eq!(
             (rejected.status, rejected.error_code()),
             (429, "insufficient_quota".to_owned()),
@@ -187,7 +187,7 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     }
     assert_eq!(cheap.upstream.stats().requests, 3);
 
-    settled(&market, &key, 3).await;
+    wait_for_settled(&market, &key, 3).await;
     let sent = recorder.sent();
     assert!(!sent.contains("secret") && !sent.contains("messages"), "{sent}");
     let discoveries: Vec<&str> = sent.split("/v1/marketplace/discover").skip(1).collect();
@@ -200,20 +200,20 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     let books = market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
     let spent = gateway(&cluster.nodes[1], &["marketplace", "spend"]).await;
-    assert!(said(&spent).contains("Balance: $999.96"), "{}", said(&spent));
+    assert!(output_text(&spent).contains("Balance: $999.96"), "{}", output_text(&spent));
     // Buyers exist only in the ledger, and must not be reported as missing from the database.
     let doctor = gateway(&cheap.gateway, &["doctor", "--output", "json"]).await;
     assert!(
-        !said(&doctor).contains("people_missing") && !cheap.gateway.log().contains("people_missing"),
+        !output_text(&doctor).contains("people_missing") && !cheap.gateway.log().contains("people_missing"),
         "{}",
-        said(&doctor)
+        output_text(&doctor)
     );
 }
 
 /// Covers P3-PRIV-001 and P3-PRIV-002.
 #[tokio::test]
 async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let recorder = Recorder::start(market.address()).await.unwrap();
@@ -226,62 +226,63 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
     let app = app.start().await.unwrap();
     let run = async |args: &[&str]| gateway(&app.gateway, &[&["marketplace"], args].concat()).await;
     run(&["allow", "key:test"]).await;
-    assert_eq!(app.client.chat(&asks("x")).await.unwrap().status, 503);
+    assert_eq!(app.client.chat(&llama_body("x")).await.unwrap().status, 503);
     // Check that nothing is sent during this time.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(recorder.sent(), "", "P3-PRIV-001: with defaults nothing is called");
 
     let unconfirmed = run(&["enable"]).await;
     assert_eq!(unconfirmed.status.code(), Some(1));
-    assert!(said(&unconfirmed).contains("--accept-terms 1"), "{}", said(&unconfirmed));
+    assert!(output_text(&unconfirmed).contains("--accept-terms 1"), "{}", output_text(&unconfirmed));
     assert_eq!(run(&["enable", "--buy", "--accept-terms", "0"]).await.status.code(), Some(1));
     assert_eq!(run(&["enable", "--buy", "--accept-terms", "1"]).await.status.code(), Some(0));
-    served(&app.client, "x").await;
+    chat_until_served(&app.client, "x").await;
     let audit = gateway(&app.gateway, &["audit"]).await;
-    assert!(said(&audit).contains("marketplace.agree"), "{}", said(&audit));
+    assert!(output_text(&audit).contains("marketplace.agree"), "{}", output_text(&audit));
 
     assert_eq!(run(&["disable"]).await.status.code(), Some(0));
     let before = seller.upstream.stats().requests;
-    assert_eq!(app.client.chat(&asks("x")).await.unwrap().status, 503);
+    assert_eq!(app.client.chat(&llama_body("x")).await.unwrap().status, 503);
     assert_eq!(seller.upstream.stats().requests, before);
 }
 
 #[tokio::test]
 async fn a_seller_that_joins_later_is_discovered_within_seconds() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 0).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
-    let ask = async || cluster.clients[0].chat(&asks("early")).await.unwrap();
-    crate::rig::until(async || ask().await.error_code() == "no_supplier").await;
+    let cluster = start_buyers(&recorder, &key, 0).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    let ask = async || cluster.clients[0].chat(&llama_body("early")).await.unwrap();
+    crate::rig::wait_until(async || ask().await.error_code() == "no_supplier").await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
-    crate::rig::until(async || ask().await.status == 200).await;
+    crate::rig::wait_until(async || ask().await.status == 200).await;
 }
 
 #[tokio::test]
 async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 4).await;
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 0).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
-    served(&cluster.clients[0], "first").await;
+    let cluster = start_buyers(&recorder, &key, 0).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    chat_until_served(&cluster.clients[0], "first").await;
     seller.upstream.set(Reply::tokens(5).held());
     let before = seller.upstream.stats().requests;
 
     // At most half of the four slots are sold.
-    let bought: Vec<_> = (0..3).map(|_| crate::rig::begin(&cluster.clients[0], asks("bought"), &[])).collect();
+    let bought: Vec<_> =
+        (0..3).map(|_| crate::rig::spawn_chat(&cluster.clients[0], llama_body("bought"), &[])).collect();
     seller.upstream.wait_arrived(before + 2).await;
-    let own_requests: Vec<_> = (0..3).map(|_| crate::rig::begin(&seller.client, asks("own"), &[])).collect();
+    let own_requests: Vec<_> = (0..3).map(|_| crate::rig::spawn_chat(&seller.client, llama_body("own"), &[])).collect();
     // The seller's third request preempts a buyer's request.
     seller.upstream.wait_arrived(before + 5).await;
     seller.upstream.open();
-    for reply in crate::rig::replies(own_requests).await {
+    for reply in crate::rig::join_replies(own_requests).await {
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
-    let bought = crate::rig::replies(bought).await;
+    let bought = crate::rig::join_replies(bought).await;
     let mut served: Vec<u16> = bought.iter().map(|reply| reply.status).collect();
     served.sort_unstable();
     assert_eq!(served[0], 200, "the older one still serves requests");
@@ -292,12 +293,12 @@ async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
 /// Tries each way of presenting a pass that does not belong to the caller, or of replaying a request.
 #[tokio::test]
 async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
-    let market = market().await;
+    let market = start_market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let buyer = Buyer::new(&market, &[7; 32]).await;
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
-    let thief = Buyer { key: String::new(), signs: SigningKey::from_seed(&[8; 32]) };
-    let body = asks("x").to_string();
+    let thief = Buyer { key: String::new(), signing_key: SigningKey::from_seed(&[8; 32]) };
+    let body = llama_body("x").to_string();
     let send = async |call: reqwest::RequestBuilder| {
         let reply = seller.client.send(call).await.unwrap();
         (reply.status, reply.error_code())
@@ -309,43 +310,43 @@ async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
     assert_eq!(send(call(&buyer, "b", "another body")).await, bad);
     assert_eq!(send(call(&thief, "b", &body)).await, bad);
     let old = buyer.sign(&pass, "b", &body, now_s() - 120);
-    assert_eq!(send(called(&seller.client, &pass, "b", &old, &body)).await, bad, "an old signature");
+    assert_eq!(send(request_with_pass(&seller.client, &pass, "b", &old, &body)).await, bad, "an old signature");
     let forged = market_protocol::pass::Pass {
         id: "p".into(),
         endpoint: seller.gateway.base_url(),
         model: "llama".into(),
         price: market_protocol::money::Price::default(),
         max_nano_usd: u64::MAX >> 1,
-        buyer: buyer.signs.public_key(),
+        buyer: buyer.signing_key.public_key(),
         until_s: now_s() + 600,
     };
-    let forged = forged.sign(&buyer.signs);
+    let forged = forged.sign(&buyer.signing_key);
     assert_eq!(send(buyer.call(&seller.client, &forged, "b", &body, &body)).await, bad, "a pass of one's own");
     let with_key = call(&buyer, "b", &body).header("idempotency-key", "of the buyer's client");
     assert_eq!(send(with_key).await.0, 200);
     assert_eq!(seller.upstream.stats().requests, 2);
     // The pool's fallback serves only the seller's own users.
     seller.upstream.set(Script::default().on_model("llama", Reply::status(500)));
-    assert_eq!(seller.client.chat(&asks("own")).await.unwrap().status, 200);
+    assert_eq!(seller.client.chat(&llama_body("own")).await.unwrap().status, 200);
     assert_eq!(send(call(&buyer, "c", &body)).await.0, 500);
 }
 
 /// The number of responses in a normal test run. `make market` overrides it.
-const ANSWERS: usize = 300;
+const RESPONSES: usize = 300;
 
 /// Kills every process in turn while responses are bought. Each response that a client received must be in the
 /// marketplace's records with the same token counts, or be flagged there.
 #[tokio::test]
 async fn every_response_is_recorded_even_when_each_process_is_killed() {
-    let all = std::env::var("MARKET_ANSWERS").map_or(ANSWERS, |count| count.parse().unwrap());
-    let mut market = market().await;
+    let all = std::env::var("MARKET_ANSWERS").map_or(RESPONSES, |count| count.parse().unwrap());
+    let mut market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let mut seller = Seller::start(&market, "seller", 8.0, 64).await;
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let mut cluster = buyers(&recorder, &key, 0).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    let mut cluster = start_buyers(&recorder, &key, 0).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
-        served(client, "first").await;
+        chat_until_served(client, "first").await;
     }
     let clients = Arc::new(RwLock::new(cluster.clients.clone()));
     let got = Arc::new(Mutex::new(Vec::<String>::new()));
@@ -359,7 +360,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
                 while got.lock().unwrap().len() < all {
                     let turn = sent.fetch_add(1, Ordering::Relaxed) + sender;
                     let client = clients.read().unwrap()[turn % 3].clone();
-                    match client.chat(&asks(&format!("request {turn}"))).await {
+                    match client.chat(&llama_body(&format!("request {turn}"))).await {
                         Ok(reply) if reply.status == 200 => {
                             got.lock().unwrap().push(reply.header("x-request-id").to_owned());
                         }
@@ -370,7 +371,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
         })
         .collect();
     for (turn, victim) in ["marketplace", "seller", "buyer 1", "buyer 2", "buyer 3"].iter().enumerate() {
-        until_long(async || got.lock().unwrap().len() >= all * (turn + 1) / 7).await;
+        wait_until_long(async || got.lock().unwrap().len() >= all * (turn + 1) / 7).await;
         let rest = Duration::from_millis(300);
         match turn {
             0 => {
@@ -419,10 +420,10 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
         let (trades, waiting) = known().await;
         got.iter().filter(|id| !is_known(&trades, id) && !is_known(&waiting, id)).count()
     };
-    until_long(async || missing().await == 0).await;
+    wait_until_long(async || missing().await == 0).await;
     // Only requests that were in flight when a process was killed can lack the other party's report for long.
     let lost_max = 5 * 6;
-    until_long(async || known().await.1.len() <= lost_max).await;
+    wait_until_long(async || known().await.1.len() <= lost_max).await;
     let (trades, waiting) = known().await;
     let state = |state: &str| trades.iter().filter(|trade| trade["state"] == state).count();
     let books = market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
@@ -453,7 +454,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
     assert_eq!(state("frozen"), 0, "{trades:?}");
 }
 
-async fn until_long(condition: impl AsyncFn() -> bool) {
+async fn wait_until_long(condition: impl AsyncFn() -> bool) {
     let wait = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -465,7 +466,7 @@ async fn until_long(condition: impl AsyncFn() -> bool) {
 /// Covers P3-BILL-002: for a response that costs $100 the buyer pays $105, and the three entries sum to zero.
 #[tokio::test]
 async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
-    let market = market().await;
+    let market = start_market().await;
     let [seller, seller_key] = market.account("seller", 0.0).await.unwrap();
     let buyer = Buyer::new(&market, &[7; 32]).await;
     offer(&market, &seller_key, "http://10.0.0.1", 8.0, "eu", 0).await;
@@ -474,7 +475,7 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
     let tokens = market_protocol::money::Tokens { prompt: 12_500_000, completion: 0 };
     let row = json!({ "request_id": "r", "pass_id": id, "prompt_tokens": tokens.prompt, "completion_tokens": 0 });
     let mut of_buyer = row.clone();
-    of_buyer["receipt"] = market_protocol::settlement::sign_receipt(&buyer.signs, "r", &id, tokens).into();
+    of_buyer["receipt"] = market_protocol::settlement::sign_receipt(&buyer.signing_key, "r", &id, tokens).into();
     let mut of_seller = row;
     let request_signature = buyer.sign(&pass, "r", "x", 5);
     let signature = request_signature.split_once('.').unwrap().1;
@@ -497,21 +498,21 @@ async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
 #[tokio::test]
 async fn enabling_the_marketplace_without_a_key_is_a_configuration_error() {
     let dir = tempfile::tempdir().unwrap();
-    let recorder = Recorder::start(market().await.address()).await.unwrap();
+    let recorder = Recorder::start(start_market().await.address()).await.unwrap();
     let config = Config::one_node(dir.path(), ADMIN_KEY).pool(Pool::new("llama", "http://127.0.0.1:1/v1"));
     let config = config.set("marketplace.enabled", true).set("provider.marketplace.base_url", recorder.url());
     let file = dir.path().join("gateway.toml");
     std::fs::write(&file, config.to_toml()).unwrap();
     let output = tokio::process::Command::new(GATEWAYD).args(["serve", "--config"]).arg(&file).output().await.unwrap();
     assert_eq!(output.status.code(), Some(2));
-    assert!(said(&output).contains("provider.marketplace.api_key: is required"), "{}", said(&output));
+    assert!(output_text(&output).contains("provider.marketplace.api_key: is required"), "{}", output_text(&output));
     assert_eq!(recorder.sent(), "");
 }
 
 /// Covers P3-ROUT-001 to P3-ROUT-004 against a running marketplace.
 #[tokio::test]
 async fn offers_are_ordered_by_price_region_and_throughput() {
-    let market = market().await;
+    let market = start_market().await;
     let buyer = Buyer::new(&market, &[7; 32]).await;
     let suppliers = [
         ("http://dear", 9.0, "eu", 0),
@@ -547,7 +548,7 @@ async fn offer(market: &MarketplaceProcess, key: &str, endpoint: &str, usd: f64,
 /// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
 #[tokio::test]
 async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("seller", 0.0).await.unwrap();
     let mut sold = toml::Table::new();
     sold.insert("pool".to_owned(), "llama".into());
@@ -563,10 +564,10 @@ async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
     let buyer = Buyer::new(&market, &[7; 32]).await;
     for client in &cluster.clients {
         let state = async || client.admin(reqwest::Method::GET, "/marketplace", None).await.unwrap().1;
-        until(async || !state().await["listed"]["llama"].is_null()).await;
+        wait_until(async || !state().await["listed"]["llama"].is_null()).await;
     }
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
-    let body = asks("bought").to_string();
+    let body = llama_body("bought").to_string();
     let first = cluster.clients[0].clone();
     let second = cluster.clients[1].clone();
     let bought = {
@@ -574,18 +575,18 @@ async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
         tokio::spawn(async move { first.send(call).await.unwrap() })
     };
     cluster.upstream.wait_arrived(1).await;
-    let own_requests: Vec<_> = (0..2).map(|_| crate::rig::begin(&second, asks("own"), &[])).collect();
+    let own_requests: Vec<_> = (0..2).map(|_| crate::rig::spawn_chat(&second, llama_body("own"), &[])).collect();
     cluster.upstream.wait_arrived(3).await;
     let taken_back = bought.await.unwrap();
     assert_eq!((taken_back.status, taken_back.error_code()), (503, "capacity_taken_back".to_owned()));
     cluster.upstream.open();
-    assert!(crate::rig::replies(own_requests).await.iter().all(|reply| reply.status == 200));
+    assert!(crate::rig::join_replies(own_requests).await.iter().all(|reply| reply.status == 200));
 }
 
 /// A client that buys from the marketplace directly, without a gateway.
 struct Buyer {
     key: String,
-    signs: SigningKey,
+    signing_key: SigningKey,
 }
 
 impl Buyer {
@@ -594,7 +595,7 @@ impl Buyer {
         let signs = SigningKey::from_seed(seed);
         let body = json!({ "public_key": signs.public_key() });
         market.request("PUT", "/users/me/gateway-key", Some(&key), body).await.unwrap();
-        Self { key, signs }
+        Self { key, signing_key: signs }
     }
 
     async fn discover(&self, market: &MarketplaceProcess) -> Value {
@@ -604,7 +605,7 @@ impl Buyer {
 
     /// Builds a request with a pass. The signature covers `signed`, while `body` is what is sent.
     fn call(&self, at: &GatewayClient, pass: &str, request: &str, signed: &str, body: &str) -> reqwest::RequestBuilder {
-        called(at, pass, request, &self.sign(pass, request, signed, now_s()), body)
+        request_with_pass(at, pass, request, &self.sign(pass, request, signed, now_s()), body)
     }
 
     fn sign(&self, pass: &str, request: &str, body: &str, at_s: u64) -> String {
@@ -612,12 +613,18 @@ impl Buyer {
         let body = hex::encode(Sha256::digest(body));
         format!(
             "{at_s}.{}",
-            market_protocol::pass::Request { pass: &id, id: request, body: &body, at_s }.sign(&self.signs)
+            market_protocol::pass::Request { pass: &id, id: request, body_hash: &body, at_s }.sign(&self.signing_key)
         )
     }
 }
 
-fn called(at: &GatewayClient, pass: &str, request: &str, signature: &str, body: &str) -> reqwest::RequestBuilder {
+fn request_with_pass(
+    at: &GatewayClient,
+    pass: &str,
+    request: &str,
+    signature: &str,
+    body: &str,
+) -> reqwest::RequestBuilder {
     let call = at.request(reqwest::Method::POST, "/v1/chat/completions").body(body.to_owned());
     let call = call.header("content-type", "application/json").header("x-tokligence-pass", pass);
     call.header("x-tokligence-pass-request", request).header("x-tokligence-pass-signature", signature)

@@ -1,14 +1,14 @@
 //! Tests routine membership operations: no sequence of commands loses the majority or leaves two copies of a cluster
 //! running.
 
-use crate::command::{GATEWAY, done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, sized, until};
+use crate::command::{GATEWAY, cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, sized_body, wait_until};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::cell::Cell;
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayBuilder, GatewayClient, PostgresServer, clock};
 
-async fn three() -> Cluster {
+async fn start_cluster() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).start().await.unwrap()
 }
 
@@ -17,12 +17,12 @@ async fn is_ready(client: &GatewayClient) -> bool {
 }
 
 async fn serves(client: &GatewayClient) -> bool {
-    client.chat(&sized("m", "x", 50)).await.is_ok_and(|reply| reply.status == 200)
+    client.chat(&sized_body("m", "x", 50)).await.is_ok_and(|reply| reply.status == 200)
 }
 
 #[tokio::test]
 async fn the_wrong_node_is_not_removed_while_another_one_is_dead() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
     let dead = leader % 3;
     let alive = (leader + 1) % 3;
@@ -30,15 +30,19 @@ async fn the_wrong_node_is_not_removed_while_another_one_is_dead() {
     let at = &cluster.nodes[leader - 1];
     let remove = async |node: usize| gateway(at, &["cluster", "remove", &(node + 1).to_string(), "--yes"]).await;
     let rejected = remove(alive).await;
-    assert_eq!(rejected.status.code(), Some(6), "{}", said(&rejected));
-    assert!(said(&rejected).contains(&format!("unresponsive (node {})", dead + 1)), "{}", said(&rejected));
+    assert_eq!(rejected.status.code(), Some(6), "{}", output_text(&rejected));
+    assert!(
+        output_text(&rejected).contains(&format!("unresponsive (node {})", dead + 1)),
+        "{}",
+        output_text(&rejected)
+    );
     assert!(serves(&cluster.clients[leader - 1]).await);
     let dead_id = (dead + 1).to_string();
     let other = (alive + 1).to_string();
     let mistyped = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &other]).await;
-    assert_eq!(mistyped.status.code(), Some(1), "{}", said(&mistyped));
+    assert_eq!(mistyped.status.code(), Some(1), "{}", output_text(&mistyped));
     let removed = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &dead_id]).await;
-    assert_eq!(removed.status.code(), Some(0), "{}", said(&removed));
+    assert_eq!(removed.status.code(), Some(0), "{}", output_text(&removed));
     assert!(serves(&cluster.clients[alive]).await);
 }
 
@@ -53,12 +57,12 @@ async fn until_idle(client: &GatewayClient) {
         }
         clock::elapsed_since(last.get().1) > Duration::from_secs(1)
     };
-    until(is_still).await;
+    wait_until(is_still).await;
 }
 
 #[tokio::test]
 async fn a_voter_change_reports_the_node_that_died_during_it() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
     let dies = leader % 3;
     let leaves = (leader + 1) % 3;
@@ -77,8 +81,8 @@ async fn a_voter_change_reports_the_node_that_died_during_it() {
         cluster.restart(dies + 1).await.unwrap();
     }
     let waits = format!("A membership change is in progress. Start node {} to complete it", dies + 1);
-    until(async || said(&gateway(&cluster.nodes[at], &["cluster", "status"]).await).contains(&waits)).await;
-    let found = said(&gateway(&cluster.nodes[at], &["doctor"]).await);
+    wait_until(async || output_text(&gateway(&cluster.nodes[at], &["cluster", "status"]).await).contains(&waits)).await;
+    let found = output_text(&gateway(&cluster.nodes[at], &["doctor"]).await);
     assert!(found.contains(&format!("A cluster membership change is waiting for node {}", dies + 1)), "{found}");
     cluster.restart(dies + 1).await.unwrap();
     // The change completes even though the client that requested it has given up.
@@ -86,13 +90,13 @@ async fn a_voter_change_reports_the_node_that_died_during_it() {
         let (_, status) = cluster.clients[at].admin(reqwest::Method::GET, "/cluster", None).await.unwrap();
         status["change_waits_for"].is_null() && status["nodes"].as_array().unwrap().len() == 2
     };
-    until(is_out).await;
+    wait_until(is_out).await;
     assert!(serves(&cluster.clients[dies]).await);
 }
 
 #[tokio::test]
 async fn a_drained_leader_asks_one_successor_at_a_time() {
-    let cluster = three().await;
+    let cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
     // The other nodes still respond, but cannot request votes.
     for node in (1..=3).filter(|&node| node != leader) {
@@ -105,7 +109,7 @@ async fn a_drained_leader_asks_one_successor_at_a_time() {
         gateway(at, &["cluster", "drain", &leader.to_string(), "--wait", "0s"]).await;
         failed() > 0
     };
-    until(has_tried).await;
+    wait_until(has_tried).await;
     // A transfer attempt takes five seconds.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(failed(), 1, "{}", at.log());
@@ -113,19 +117,19 @@ async fn a_drained_leader_asks_one_successor_at_a_time() {
 
 #[tokio::test]
 async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     let leader = cluster.leader().await.unwrap();
     let removed = leader % 3;
     let other = (leader + 1) % 3;
-    done(&cluster.nodes[leader - 1], &["cluster", "remove", &(removed + 1).to_string(), "--yes"]).await;
+    cli_json(&cluster.nodes[leader - 1], &["cluster", "remove", &(removed + 1).to_string(), "--yes"]).await;
     let started_us = clock::boot_us();
-    until(async || !is_ready(&cluster.clients[removed]).await).await;
+    wait_until(async || !is_ready(&cluster.clients[removed]).await).await;
     let took = clock::elapsed_since(started_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
     assert!(is_ready(&cluster.clients[other]).await);
     cluster.nodes[other].kill9().await.unwrap();
     let started_us = clock::boot_us();
-    until(async || !is_ready(&cluster.clients[leader - 1]).await).await;
+    wait_until(async || !is_ready(&cluster.clients[leader - 1]).await).await;
     let took = clock::elapsed_since(started_us);
     assert!(took < Duration::from_secs(3), "{took:?}");
 }
@@ -139,40 +143,40 @@ async fn a_moved_node_is_reachable_again_once_its_new_address_is_set() {
     let place = support::free_addresses(1).unwrap()[0].to_string();
     cluster.nodes[moved].set_env("TOKLIGENCE_PEER__LISTEN", &place);
     cluster.restart(moved + 1).await.unwrap();
-    let status = done(&cluster.nodes[leader - 1], &["cluster", "add", &(moved + 1).to_string(), &place]).await;
+    let status = cli_json(&cluster.nodes[leader - 1], &["cluster", "add", &(moved + 1).to_string(), &place]).await;
     assert_eq!(status["nodes"][moved]["addr"], place.as_str(), "{status}");
     assert_eq!(status["nodes"][moved]["role"], "voter", "{status}");
     // The moved node is in contact with the leader, so the cluster survives losing the third node.
     cluster.nodes[(leader + 1) % 3].kill9().await.unwrap();
-    until(async || serves(&cluster.clients[moved]).await).await;
+    wait_until(async || serves(&cluster.clients[moved]).await).await;
 }
 
 #[tokio::test]
 async fn nodes_of_a_cluster_that_was_recovered_elsewhere_exit_when_they_return() {
-    let mut cluster = three().await;
+    let mut cluster = start_cluster().await;
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
     let file = cluster.dir().join("n3.toml");
     std::fs::write(&file, cluster.nodes[2].config().unwrap().to_toml()).unwrap();
     let recover = ["cluster", "recover", "--config", file.to_str().unwrap(), "--apply", "--yes"];
-    done(&cluster.nodes[2], &recover).await;
+    cli_json(&cluster.nodes[2], &recover).await;
     cluster.restart(3).await.unwrap();
-    until(async || serves(&cluster.clients[2]).await).await;
+    wait_until(async || serves(&cluster.clients[2]).await).await;
     // The old nodes can reach the database, but not the recovered node.
     cluster.isolate(3, true);
     for node in [0, 1] {
         let _ = cluster.nodes[node].restart().await;
     }
     for node in [0, 1] {
-        let _ = cluster.nodes[node].wait_exit(PATIENCE).await;
+        let _ = cluster.nodes[node].wait_exit(TEST_TIMEOUT).await;
         assert!(cluster.nodes[node].log().contains("was replaced by cluster"), "{}", cluster.nodes[node].log());
     }
     // In the reverse case, an old node has no database but can reach the recovered node.
     cluster.isolate(3, false);
     cluster.nodes[0].set_env("TOKLIGENCE_IDENTITY__DATABASE_URL", "");
     let _ = cluster.nodes[0].restart().await;
-    let _ = cluster.nodes[0].wait_exit(PATIENCE).await;
+    let _ = cluster.nodes[0].wait_exit(TEST_TIMEOUT).await;
     let ends = cluster.nodes[0].log().matches("was replaced by cluster").count();
     assert!(ends >= 2, "{}", cluster.nodes[0].log());
     assert!(serves(&cluster.clients[2]).await);
@@ -188,14 +192,14 @@ async fn a_recovery_drill_on_the_production_database_exits_without_harm() {
     let backup = path("ledger.backup");
     let file = path("drill.toml");
     let data = path("drill");
-    done(&app.gateway, &["cluster", "backup", &backup]).await;
+    cli_json(&app.gateway, &["cluster", "backup", &backup]).await;
     let config = app.gateway.config().unwrap().clone().set("node.data_dir", data.as_str());
     std::fs::write(&file, config.to_toml()).unwrap();
     let restore = ["cluster", "restore", &backup, "--config", &file];
     let output = tokio::process::Command::new(GATEWAY).args(restore).output().await.unwrap();
-    assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     let mut drill = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
-    drill.wait_exit(PATIENCE).await.unwrap();
+    drill.wait_exit(TEST_TIMEOUT).await.unwrap();
     assert!(drill.log().contains("is running and uses the same database"), "{}", drill.log());
     assert!(serves(&app.client).await, "{}", app.gateway.log());
 }

@@ -1,6 +1,6 @@
 //! Checks the metric names on `/metrics`. They are a contract, because removing a name breaks dashboards.
 
-use crate::rig::{app, idle, sized};
+use crate::rig::{app, sized_body, wait_until_idle};
 use support::Reply;
 
 /// Every metric name in interfaces.md that a single node exposes, with its required labels.
@@ -49,10 +49,10 @@ async fn every_promised_metric_exists_and_events_are_counted() {
     let usage = support::Usage::Off(40);
     let app = app.script(Reply::tokens(10).prompt_tokens(17).usage(usage)).start().await.unwrap();
     for _ in 0..2 {
-        let reply = app.client.chat(&sized("m", "hello", 27)).await.unwrap();
+        let reply = app.client.chat(&sized_body("m", "hello", 27)).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     let metrics = app.client.metrics().await.unwrap();
     for (name, labels) in NAMES {
         assert!(metrics.get(name, labels).is_some(), "{name} {labels:?}");

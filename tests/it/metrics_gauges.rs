@@ -1,6 +1,9 @@
 //! Tests what an operator sees on `/metrics`: queue depths and the utilization of limits.
 
-use crate::rig::{GATEWAYD, app, begin, begin_at, idle, replies, sized, usage, waiting};
+use crate::rig::{
+    GATEWAYD, app, join_replies, sized_body, spawn_chat, spawn_chat_at_priority, usage, wait_for_queued,
+    wait_until_idle,
+};
 use std::time::Duration;
 use support::{ChatReply, ClusterBuilder, Reply};
 
@@ -8,20 +11,20 @@ use support::{ChatReply, ClusterBuilder, Reply};
 async fn p1_obs_001_ten_queued_at_each_of_five_priorities_show_as_ten_each() {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.priority_levels", 5);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
-    let mut pending = vec![begin(&app.client, sized("m", "held", 100), &[])];
+    let mut pending = vec![spawn_chat(&app.client, sized_body("m", "held", 100), &[])];
     app.upstream.wait_in_flight(1).await;
     for i in 0..50 {
-        pending.push(begin_at(&app.client, i % 5, sized("m", &format!("{i}"), 100)));
+        pending.push(spawn_chat_at_priority(&app.client, i % 5, sized_body("m", &format!("{i}"), 100)));
     }
-    waiting(&app.client, 50).await;
+    wait_for_queued(&app.client, 50).await;
     let metrics = app.client.metrics().await.unwrap();
     for priority in 0..5 {
         let depth = metrics.get("tokligence_scheduling_queue_depth", &[("priority", &priority.to_string())]);
         assert_eq!(depth, Some(10.0), "priority {priority}");
     }
     app.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.sum("tokligence_admissions_total", &[("path", "queued")]), 50.0);
     assert_eq!(metrics.sum("tokligence_scheduling_latency_seconds_count", &[]), 51.0);
@@ -37,7 +40,7 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
         std::fs::write(dir.path().join(name), text).unwrap();
         files.push(dir.path().join(name));
         for _ in 0..5 {
-            assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+            assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
         }
     }
     let script = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/bench/percentiles.awk");
@@ -56,7 +59,7 @@ async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
     // Send in batches. On a busy machine, opening all connections at once would take longer than an admission stays
     // valid.
     for so_far in (50..=650).step_by(50) {
-        pending.extend((0..50).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])));
+        pending.extend((0..50).map(|i| spawn_chat(&app.client, sized_body("m", &format!("{i}"), 100), &[])));
         app.upstream.wait_in_flight(so_far).await;
     }
     let metrics = app.client.metrics().await.unwrap();
@@ -64,17 +67,17 @@ async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
     let labels = [("dimension", "concurrent"), ("model", "m")];
     assert_eq!(metrics.get("tokligence_capacity_limit", &labels), Some(1_000.0));
     app.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn every_response_reports_its_request_id_node_and_binding_rate_limits() {
     let app = app().pool("m", |pool| pool.rps(50).burst_requests(40).tokens_per_sec(1_000).burst_tokens(3_000));
     let app = app.script(Reply::default()).start().await.unwrap();
-    let rejected = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
-    let served = app.client.chat(&sized("m", "x", 1_000)).await.unwrap();
-    let unknown = app.client.chat(&sized("nope", "x", 100)).await.unwrap();
+    let rejected = app.client.chat(&sized_body("m", &"x".repeat(60_000), 60_100)).await.unwrap();
+    let served = app.client.chat(&sized_body("m", "x", 1_000)).await.unwrap();
+    let unknown = app.client.chat(&sized_body("nope", "x", 100)).await.unwrap();
     assert_eq!((served.status, rejected.status, unknown.status), (200, 400, 404));
     let ids: std::collections::HashSet<_> = [&served, &rejected, &unknown].map(|r| r.header("x-request-id")).into();
     assert!(ids.len() == 3 && ids.iter().all(|id| id.starts_with("req_")), "{ids:?}");
@@ -114,8 +117,10 @@ async fn every_node_shows_what_the_whole_cluster_uses() {
     let cluster = cluster.script(Reply::tokens(50).held()).start().await.unwrap();
     let mut pending = Vec::new();
     for (node, requests) in [5, 2, 1].into_iter().enumerate() {
-        pending
-            .extend((0..requests).map(|i| begin(&cluster.clients[node], sized("m", &format!("{node} {i}"), 100), &[])));
+        pending.extend(
+            (0..requests)
+                .map(|i| spawn_chat(&cluster.clients[node], sized_body("m", &format!("{node} {i}"), 100), &[])),
+        );
     }
     cluster.upstream.wait_in_flight(8).await;
     // The output token limit refills completely within four seconds, so record whether it was ever in use.
@@ -143,5 +148,5 @@ async fn every_node_shows_what_the_whole_cluster_uses() {
     }
     assert!(last.iter().all(is_true) && has_output.get(), "{last:?}");
     cluster.upstream.open();
-    assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(pending).await.iter().all(|reply| reply.status == 200));
 }

@@ -1,8 +1,8 @@
 //! Tests migrations: from LiteLLM, from one database to another under traffic, and from a spreadsheet month after
 //! month.
 
-use crate::command::{command, done, gateway, run, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, sized, until, usage_rows};
+use crate::command::{cli_json, command, gateway, output_text, run};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, usage_rows, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -51,7 +51,7 @@ async fn import(cluster: &Cluster, database: &str, more: &[&str]) -> Output {
     let mut command = command(&[&args, more].concat());
     command.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("TOKLIGENCE_ADMIN_KEY", node.admin_key().unwrap());
     command.env("UPSTREAM_URL", upstream).env("UPSTREAM_KEY", "sk-up").env("LITELLM_SALT_KEY", "sk-salt-of-a-test");
-    tokio::time::timeout(PATIENCE * 3, command.output()).await.unwrap().unwrap()
+    tokio::time::timeout(TEST_TIMEOUT * 3, command.output()).await.unwrap().unwrap()
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let database = proxy_database(&server);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).start().await.unwrap();
     let read = |output: &Output| -> Value {
-        assert_eq!(output.status.code(), Some(0), "{}", said(output));
+        assert_eq!(output.status.code(), Some(0), "{}", output_text(output));
         serde_json::from_slice(&output.stdout).unwrap()
     };
     let planned = read(&import(&cluster, &database, &["--dry-run"]).await);
@@ -74,9 +74,9 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
     assert!(!text.contains("sk-up") && !text.contains("sk-of-the-provider"), "secrets are shown nowhere: {text}");
     // Wait until every node has the imported models and the exhausted budgets.
     for client in &cluster.clients {
-        until(async || client.chat(&sized("made-in-pages", "x", 60)).await.unwrap().status == 200).await;
+        wait_until(async || client.chat(&sized_body("made-in-pages", "x", 60)).await.unwrap().status == 200).await;
         let spent = client.with_key("sk-spent-000000000003");
-        until(async || spent.chat(&sized("chat", "x", 60)).await.unwrap().status == 429).await;
+        wait_until(async || spent.chat(&sized_body("chat", "x", 60)).await.unwrap().status == 429).await;
     }
     for (key, model, expected) in [
         ("sk-of-the-team-000001", "chat", 200),
@@ -93,24 +93,24 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
         ("sk-the-master", "chat", 401),
     ] {
         for client in &cluster.clients {
-            let reply = client.with_key(key).chat(&sized(model, "x", 60)).await.unwrap();
+            let reply = client.with_key(key).chat(&sized_body(model, "x", 60)).await.unwrap();
             assert_eq!(reply.status, expected, "{key} {model}");
         }
     }
     let upstream_models: Vec<String> =
         cluster.upstream.calls().iter().map(|call| call.json()["model"].to_string()).collect();
     assert!(upstream_models.contains(&"\"gpt-9\"".to_owned()), "a pattern drops its prefix: {upstream_models:?}");
-    let quota = done(&cluster.nodes[0], &["quota", "show", "key:maps-backend"]).await;
+    let quota = cli_json(&cluster.nodes[0], &["quota", "show", "key:maps-backend"]).await;
     let used = quota["quotas"][0]["used"].as_u64().unwrap();
     assert!((3_000_000_000..3_100_000_000).contains(&used), "what was spent there counts here: {quota}");
     let report =
-        done(&cluster.nodes[0], &["usage", "export", "--by", "key", "--from", "2026-11-01", "--to", "2026-11-30"])
+        cli_json(&cluster.nodes[0], &["usage", "export", "--by", "key", "--from", "2026-11-01", "--to", "2026-11-30"])
             .await;
     let ida = report["sums"].as_array().unwrap().iter().find(|row| row["name"] == "ida").unwrap().clone();
     assert_eq!((&ida["calls"], &ida["cost_nano_usd"]), (&json!(7), &json!(4_000_000_000_u64)), "{report}");
 
     // A second import applies what has changed in LiteLLM since, and keeps the changes made in the gateway.
-    done(&cluster.nodes[0], &["key", "update", "ida", "--rpm", "77"]).await;
+    cli_json(&cluster.nodes[0], &["key", "update", "ida", "--rpm", "77"]).await;
     let hash = |key: &str| hex::encode(Sha256::digest(key));
     let changes = format!(
         "UPDATE \"LiteLLM_VerificationToken\" SET max_budget = 9, spend = 4 WHERE token = '{}'; \
@@ -121,18 +121,18 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let again = read(&import(&cluster, &database, &[]).await);
     assert_eq!((&again["people"]["made"], &again["people"]["changed"]), (&json!(0), &json!(1)), "{again}");
     assert_eq!((&again["spent"]["counted"], &again["models"]["changes"]), (&json!(1), &json!([])), "{again}");
-    let budget = done(&cluster.nodes[2], &["key", "show", "maps-backend"]).await;
+    let budget = cli_json(&cluster.nodes[2], &["key", "show", "maps-backend"]).await;
     assert_eq!(budget["budget_day_nano_usd"], json!(9_000_000_000_u64));
-    assert_eq!(done(&cluster.nodes[2], &["key", "show", "ida"]).await["rpm"], 77);
+    assert_eq!(cli_json(&cluster.nodes[2], &["key", "show", "ida"]).await["rpm"], 77);
     for client in &cluster.clients {
         let gone = client.with_key("sk-1234");
-        until(async || gone.chat(&sized("chat", "x", 60)).await.unwrap().status == 401).await;
+        wait_until(async || gone.chat(&sized_body("chat", "x", 60)).await.unwrap().status == 401).await;
     }
     // The imported keys get an expiration date.
-    let listed = said(&gateway(&cluster.nodes[0], &["key", "list", "--taken-over"]).await);
+    let listed = output_text(&gateway(&cluster.nodes[0], &["key", "list", "--taken-over"]).await);
     assert!(listed.contains("maps-backend") && !listed.contains("test"), "{listed}");
-    done(&cluster.nodes[0], &["key", "end-taken-over", "--on", "2036-01-31"]).await;
-    let ends = done(&cluster.nodes[0], &["key", "show", "ida"]).await["expires_at"].to_string();
+    cli_json(&cluster.nodes[0], &["key", "end-taken-over", "--on", "2036-01-31"]).await;
+    let ends = cli_json(&cluster.nodes[0], &["key", "show", "ida"]).await["expires_at"].to_string();
     assert!(ends.contains("2036-02-01T00:00:00"), "{ends}");
 }
 
@@ -140,7 +140,7 @@ async fn imported_litellm_keys_work_unchanged_on_every_node() {
 async fn ask_any(clients: &[GatewayClient]) -> u16 {
     for _ in 0..200 {
         for client in clients {
-            if let Ok(reply) = client.chat(&sized("m", "x", 60)).await {
+            if let Ok(reply) = client.chat(&sized_body("m", "x", 60)).await {
                 return reply.status;
             }
         }
@@ -191,11 +191,11 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
         None => format!("sqlite:{}", cluster.dir().join("identity.db").display()),
     };
     for client in &cluster.clients {
-        assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
     }
     usage_rows(&cluster.clients[0], 3).await;
     if let Some((users, rows)) = many {
-        done(&cluster.nodes[0], &["user", "create", "--name", "ann", "--email", "ann@example.com"]).await;
+        cli_json(&cluster.nodes[0], &["user", "create", "--name", "ann", "--email", "ann@example.com"]).await;
         fill(&server, users, rows);
     }
     let stop = Arc::new(AtomicBool::new(false));
@@ -225,7 +225,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
     let mut moving =
         command(&args).stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
     let mut output = tokio::io::BufReader::new(moving.stdout.take().unwrap()).lines();
-    let wait = PATIENCE * if many.is_some() { 60 } else { 1 };
+    let wait = TEST_TIMEOUT * if many.is_some() { 60 } else { 1 };
     let first = tokio::time::timeout(wait, output.next_line()).await.unwrap().unwrap();
     assert!(first.as_ref().is_some_and(|line| line.contains("Copied all data to")), "{first:?}");
     let copied = support::clock::elapsed_since(started);
@@ -236,25 +236,25 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
         let listen = cluster.nodes[node - 1].address().to_owned();
         cluster.nodes[node - 1].set_config(config.set("http.listen", listen));
         cluster.nodes[node - 1].sigterm().unwrap();
-        cluster.nodes[node - 1].wait_exit(PATIENCE).await.unwrap();
+        cluster.nodes[node - 1].wait_exit(TEST_TIMEOUT).await.unwrap();
         cluster.restart(node).await.unwrap();
         (*clients.lock().unwrap()).clone_from(&cluster.clients);
         cluster.leader().await.unwrap();
     }
-    let ended = tokio::time::timeout(PATIENCE * 2, moving.wait()).await;
+    let ended = tokio::time::timeout(TEST_TIMEOUT * 2, moving.wait()).await;
     assert!(ended.unwrap().unwrap().success(), "the process exits automatically");
     stop.store(true, Ordering::Relaxed);
     traffic.await.unwrap();
     let sent = sent.load(Ordering::Relaxed);
     assert!(sent > 20);
     for client in &cluster.clients {
-        assert_eq!(client.with_key(&late).chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+        assert_eq!(client.with_key(&late).chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
     }
     // Every request has a usage record, including the requests that were recorded in the old database.
     let all = sent + 3 + 3 + many.map_or(0, |(_, rows)| rows);
     let count = "SELECT count(*) FROM usage_entries";
-    until(async || server.sql("next", count).is_ok_and(|count| count.trim() == all.to_string())).await;
-    let used = done(&cluster.nodes[0], &["database", "status"]).await;
+    wait_until(async || server.sql("next", count).is_ok_and(|count| count.trim() == all.to_string())).await;
+    let used = cli_json(&cluster.nodes[0], &["database", "status"]).await;
     let names: Vec<&str> = used["nodes"].as_array().unwrap().iter().filter_map(|node| node["name"].as_str()).collect();
     assert!(names.len() == 3 && names.iter().all(|name| name.ends_with("/next")), "{used}");
     if let Some((users, rows)) = many {
@@ -270,7 +270,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
 #[tokio::test]
 async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    done(&app.gateway, &["team", "create", "--name", "Süd"]).await;
+    cli_json(&app.gateway, &["team", "create", "--name", "Süd"]).await;
     let file = app.gateway.data_dir().with_extension("csv");
     let keys = app.gateway.data_dir().with_extension("keys");
     let sync = async |text: &str, more: &[&str]| {
@@ -279,28 +279,28 @@ async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
         gateway(&app.gateway, &[&args, more].concat()).await
     };
     let first = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;75,50\nTom Weiß;tom@example.com;Süd;1.000\n";
-    let planned = said(&sync(first, &["--dry-run"]).await);
+    let planned = output_text(&sync(first, &["--dry-run"]).await);
     assert!(planned.contains("Tom Weiß") && planned.contains("$1,000.00"), "{planned}");
-    assert!(said(&sync(first, &[]).await).contains("not confirmed"), "no user is changed without confirmation");
+    assert!(output_text(&sync(first, &[]).await).contains("not confirmed"), "no user is changed without confirmation");
     let applied = sync(first, &["--yes", "--keys", keys.to_str().unwrap()]).await;
-    assert!(said(&applied).contains("2 created") && applied.status.success(), "{}", said(&applied));
+    assert!(output_text(&applied).contains("2 created") && applied.status.success(), "{}", output_text(&applied));
     let mode = std::fs::metadata(&keys).unwrap().permissions().mode();
     let text = std::fs::read_to_string(&keys).unwrap();
     assert_eq!(mode & 0o777, 0o600);
     let key = text.lines().find(|line| line.starts_with("Tom")).unwrap().rsplit(',').next().unwrap().to_owned();
     let toms = app.client.with_key(&key);
-    assert_eq!(toms.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+    assert_eq!(toms.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
 
     let next = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;80\nKim;kim@example.com;;\n";
-    let changed = said(&sync(next, &["--yes", "--suspend-missing"]).await);
+    let changed = output_text(&sync(next, &["--yes", "--suspend-missing"]).await);
     assert!(changed.contains("1 created, 1 updated, 1 suspended"), "{changed}");
-    until(async || toms.chat(&sized("m", "x", 60)).await.unwrap().status == 401).await;
-    done(&app.gateway, &["user", "resume", "Tom Weiß"]).await;
-    until(async || toms.chat(&sized("m", "x", 60)).await.unwrap().status == 200).await;
-    let again = said(&sync(next, &["--yes"]).await);
+    wait_until(async || toms.chat(&sized_body("m", "x", 60)).await.unwrap().status == 401).await;
+    cli_json(&app.gateway, &["user", "resume", "Tom Weiß"]).await;
+    wait_until(async || toms.chat(&sized_body("m", "x", 60)).await.unwrap().status == 200).await;
+    let again = output_text(&sync(next, &["--yes"]).await);
     assert!(again.contains("2 users unchanged"), "{again}");
     let invalid = sync("Name;Budget USD\nAnn Lee;0\nSumme;80\n", &["--yes"]).await;
-    let invalid_output = said(&invalid);
+    let invalid_output = output_text(&invalid);
     assert!(
         invalid_output.contains("0 is not a valid limit") && invalid_output.contains("a totals row"),
         "{invalid_output}"
@@ -311,7 +311,7 @@ async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
 #[tokio::test]
 async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
     let app = app().pool("m", |pool| pool).set("prices.m.input_nano_usd_per_1k", 1_000_000).start().await.unwrap();
-    let mut body = sized("m", "x", 60);
+    let mut body = sized_body("m", "x", 60);
     body["metadata"] = json!({ "tags": ["search"], "run": "7" });
     body["num_retries"] = json!(3);
     let reply = app.client.chat_with(&body, &[("x-litellm-timeout", "3")]).await.unwrap();
@@ -320,7 +320,7 @@ async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
     assert_eq!(left_out, "num_retries, x-litellm-timeout");
     let sent = app.upstream.calls().last().unwrap().json();
     assert_eq!((&sent["metadata"], &sent["num_retries"]), (&json!({ "run": "7" }), &Value::Null));
-    let tagged = app.client.chat_with(&sized("m", "x", 60), &[("x-litellm-tags", "eu,b")]).await.unwrap();
+    let tagged = app.client.chat_with(&sized_body("m", "x", 60), &[("x-litellm-tags", "eu,b")]).await.unwrap();
     assert_eq!(tagged.status, 200);
     let rows = usage_rows(&app.client, 2).await;
     let tags: Vec<&str> = rows.iter().filter_map(|row| row["tag"].as_str()).collect();
@@ -352,12 +352,12 @@ async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
 #[tokio::test]
 async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
-    done(&cluster.nodes[0], &["profile", "set", "basic", "--requests-per-day", "100"]).await;
+    cli_json(&cluster.nodes[0], &["profile", "set", "basic", "--requests-per-day", "100"]).await;
     let key = cluster.clients[0].create_key(&json!({ "name": "app", "profile": "basic" })).await.unwrap();
     let clients: Vec<GatewayClient> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
     let all = async |expected: u16| {
         for client in &clients {
-            until(async || client.chat(&sized("m", "x", 60)).await.unwrap().status == expected).await;
+            wait_until(async || client.chat(&sized_body("m", "x", 60)).await.unwrap().status == expected).await;
         }
     };
     all(200).await;
@@ -367,12 +367,12 @@ async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
         (&["key", "suspend", "app"], 401),
         (&["key", "resume", "app"], 200),
     ] {
-        done(&cluster.nodes[1], args).await;
+        cli_json(&cluster.nodes[1], args).await;
         let since = support::clock::boot_us();
         all(expected).await;
         let took = support::clock::elapsed_since(since);
         assert!(took < Duration::from_secs(2), "{args:?} took {took:?}");
     }
     let rejected = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
-    assert!(said(&rejected).contains("a date such as 2027-01-31"));
+    assert!(output_text(&rejected).contains("a date such as 2027-01-31"));
 }

@@ -1,8 +1,8 @@
 //! A model's limit has one value in every view, and the last explicit change wins.
 
-use crate::command::{done, gateway, said};
+use crate::command::{cli_json, gateway, output_text};
 use crate::console_overview::signed_in;
-use crate::rig::{GATEWAYD, app, sized, until};
+use crate::rig::{GATEWAYD, app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ClusterBuilder, GatewayClient, GatewayProcess, clock};
@@ -31,11 +31,11 @@ async fn rpm(client: &GatewayClient, model: &str) -> Value {
 }
 
 async fn run(node: &GatewayProcess, line: &str) -> Value {
-    done(node, &line.split(' ').collect::<Vec<_>>()).await
+    cli_json(node, &line.split(' ').collect::<Vec<_>>()).await
 }
 
-async fn printed(node: &GatewayProcess, line: &str) -> String {
-    said(&gateway(node, &line.split(' ').collect::<Vec<_>>()).await)
+async fn cli_output(node: &GatewayProcess, line: &str) -> String {
+    output_text(&gateway(node, &line.split(' ').collect::<Vec<_>>()).await)
 }
 
 #[tokio::test]
@@ -68,12 +68,12 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     assert_eq!(rpm(client, "m").await, json!([100, "override"]));
     assert_eq!(limit(client, "m", "concurrent", "concurrent").await, json!([2000, "model"]));
     for line in ["model show m", "model list", "pool show m", "pool list", "config export"] {
-        let text = printed(node, line).await;
+        let text = cli_output(node, line).await;
         assert!(text.contains("100/min") && text.contains("override") && !text.contains("differs"), "{line}: {text}");
     }
     let (browser, console) = signed_in(node).await;
     browser.open(&format!("{console}/models/m")).await;
-    browser.read("Requests\t100 per minute\tOverride").await;
+    browser.wait_for_text("Requests\t100 per minute\tOverride").await;
     browser.close().await;
     let version = get(client, "/config").await["version"].clone();
     run(node, "model set m --rpm 2000").await;
@@ -83,15 +83,15 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     // An export has the value in effect, and applying it later restores that value.
     run(node, "pool set m --rps 5").await;
     let file = node.data_dir().with_extension("export");
-    let export = printed(node, "config export").await;
+    let export = cli_output(node, "config export").await;
     assert!(export.contains("max_rps = 5") && !export.contains("max_rpm"), "{export}");
     std::fs::write(&file, export).unwrap();
     let diff = format!("config diff {}", file.display());
     let apply = format!("config apply {}", file.display());
-    assert_eq!(printed(node, &diff).await.trim(), "No changes.");
+    assert_eq!(cli_output(node, &diff).await.trim(), "No changes.");
     for _ in 0..2 {
         run(node, "pool set m --rpm 7").await;
-        assert!(printed(node, &diff).await.contains("- max_rpm = 7"));
+        assert!(cli_output(node, &diff).await.contains("- max_rpm = 7"));
         run(node, &apply).await;
         assert_eq!(limit(client, "m", "rps", "requests").await, json!([5, "model"]));
     }
@@ -130,7 +130,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
         &format!("time-rule set now --from {:02}:00 --to {:02}:00 --set filed.max_rpm=600", hour % 24, (hour + 2) % 24),
     )
     .await;
-    until(async || get(client, "/pools/filed").await["limits"]["rpm"] == 600).await;
+    wait_until(async || get(client, "/pools/filed").await["limits"]["rpm"] == 600).await;
     assert_eq!(rpm(client, "filed").await, json!([600, "time_rule"]));
     run(node, "model set filed --rpm 30").await;
     assert_eq!(rpm(client, "filed").await, json!([30, "model"]));
@@ -145,7 +145,7 @@ async fn an_edited_file_changes_a_limit_on_all_nodes_and_a_restart_does_not() {
     assert_eq!(rpm(&cluster.clients[0], "m").await, json!([600, "file"]));
     let key = cluster.clients[0].create_key(&json!({ "name": "small", "tpm": 100 })).await.unwrap();
     for client in &cluster.clients {
-        assert_eq!(client.with_key(&key).chat(&sized("m", "x", 101)).await.unwrap().status, 400);
+        assert_eq!(client.with_key(&key).chat(&sized_body("m", "x", 101)).await.unwrap().status, 400);
     }
 
     cluster.clients[0].set_pool("m", &json!({ "rpm": 100, "concurrent": 2 })).await.unwrap();
@@ -154,16 +154,16 @@ async fn an_edited_file_changes_a_limit_on_all_nodes_and_a_restart_does_not() {
     let config = cluster.nodes[node].config().unwrap().clone();
     let edited = config.set("provider.local.m.max_rpm", 900);
     std::fs::write(cluster.nodes[node].data_dir().with_extension("toml"), edited.to_toml()).unwrap();
-    until(async || get(&cluster.clients[other], "/pools/m").await["limits"]["rpm"] == 900).await;
+    wait_until(async || get(&cluster.clients[other], "/pools/m").await["limits"]["rpm"] == 900).await;
     assert_eq!(rpm(&cluster.clients[node], "m").await, json!([900, "file"]));
     assert_eq!(limit(&cluster.clients[node], "m", "concurrent", "concurrent").await, json!([2, "override"]));
 
     // The limit that was edited while the node was stopped applies. The other one was not edited, and keeps its override.
     let record = cluster.nodes[node].data_dir().join("file-limits.json");
-    until(async || std::fs::read_to_string(&record).unwrap().contains("900")).await;
+    wait_until(async || std::fs::read_to_string(&record).unwrap().contains("900")).await;
     cluster.clients[other].set_pool("m", &json!({ "rpm": 50 })).await.unwrap();
     cluster.nodes[node].set_config(edited.set("provider.local.m.max_concurrent", 4));
     cluster.restart(node + 1).await.unwrap();
-    until(async || get(&cluster.clients[other], "/pools/m").await["limits"]["concurrent"] == 4).await;
+    wait_until(async || get(&cluster.clients[other], "/pools/m").await["limits"]["concurrent"] == 4).await;
     assert_eq!(rpm(&cluster.clients[other], "m").await, json!([50, "override"]));
 }

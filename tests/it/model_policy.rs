@@ -1,8 +1,8 @@
 //! Policy applies to the model that receives a request, and is checked again when a queued request starts. Stored responses belong
 //! to their end user.
 
-use crate::rig::{app, begin, client_with, idle, sized, until, usage_rows, waiting};
-use crate::user_management::done;
+use crate::rig::{app, client_with, sized_body, spawn_chat, usage_rows, wait_for_queued, wait_until, wait_until_idle};
+use crate::user_management::run_line_json;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::client::chat_body;
@@ -121,8 +121,8 @@ async fn a_queued_request_starts_under_the_current_policy() {
         .pool("in-eu", |pool| pool.set("region", "eu"))
         .set("scheduling.queue_timeout_ms", 60_000);
     let app = app.start().await.unwrap();
-    done(&app, &["team", "create", "--name", "legal"]).await;
-    let blocker = begin(&app.client, sized("m", "blocker", 50), &[]);
+    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
+    let blocker = spawn_chat(&app.client, sized_body("m", "blocker", 50), &[]);
     app.upstream.wait_in_flight(1).await;
     let mut queued = Vec::new();
     for key in [
@@ -134,20 +134,20 @@ async fn a_queued_request_starts_under_the_current_policy() {
         json!({"name": "redacted"}),
         json!({"name": "untouched"}),
     ] {
-        let mut body = sized("m", &format!("{} {EMAIL}", key["name"].as_str().unwrap()), 80);
+        let mut body = sized_body("m", &format!("{} {EMAIL}", key["name"].as_str().unwrap()), 80);
         body["user"] = "ann".into();
-        queued.push(begin(&client_with(&app, key).await, body, &[]));
-        waiting(&app.client, queued.len()).await;
+        queued.push(spawn_chat(&client_with(&app, key).await, body, &[]));
+        wait_for_queued(&app.client, queued.len()).await;
     }
-    done(&app, &["key", "revoke", "revoked"]).await;
-    done(&app, &["key", "update", "narrowed", "--models", "in-eu"]).await;
-    done(&app, &["user", "suspend", "ann (chat)"]).await;
-    done(&app, &["team", "update", "legal", "--regions", "eu"]).await;
+    run_line_json(&app, &["key", "revoke", "revoked"]).await;
+    run_line_json(&app, &["key", "update", "narrowed", "--models", "in-eu"]).await;
+    run_line_json(&app, &["user", "suspend", "ann (chat)"]).await;
+    run_line_json(&app, &["team", "update", "legal", "--regions", "eu"]).await;
     set_email_rule(&app, "enforce", "key:blocked").await;
     set_email_rule(&app, "redact", "key:redacted").await;
     app.upstream.open();
     assert_eq!(blocker.await.unwrap().status, 200);
-    let statuses: Vec<u16> = crate::rig::replies(queued).await.iter().map(|reply| reply.status).collect();
+    let statuses: Vec<u16> = crate::rig::join_replies(queued).await.iter().map(|reply| reply.status).collect();
     assert_eq!(statuses, [401, 403, 400, 403, 200, 200, 200]);
     let describe = |call: &support::Call| {
         let body = call.json();
@@ -158,7 +158,7 @@ async fn a_queued_request_starts_under_the_current_policy() {
     received.sort();
     assert_eq!(received, ["blocker m false", "moved in-eu true", "redacted m false", "untouched m true"]);
     assert_eq!(usage_rows(&app.client, 4).await.len(), 4);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn stored_responses_and_request_details_belong_to_the_end_user() {
 
     // This row has no end user, like those of earlier releases.
     let older = create("ann", &Value::Null).await.json()["id"].take();
-    done(&app, &["key", "update", "webui", "--people-by", "x-user"]).await;
+    run_line_json(&app, &["key", "update", "webui", "--people-by", "x-user"]).await;
     let created = create("ann", &older).await;
     let id = created.json()["id"].take();
     let path = path_of(&id);
@@ -194,7 +194,7 @@ async fn stored_responses_and_request_details_belong_to_the_end_user() {
     assert_eq!(send("ann", Method::DELETE, &path, Value::Null).await.status, 200);
 
     let why_path = format!("/api/v1/me/why?id={}", created.header("x-request-id"));
-    until(async || get("ann", &why_path).await.status == 200).await;
+    wait_until(async || get("ann", &why_path).await.status == 200).await;
     assert_eq!(get("bob", &why_path).await.status, 404);
 
     let by_body = client_with(&app, json!({"name": "libre", "people_by": "user"})).await;

@@ -1,7 +1,7 @@
 //! Tests budgets for one model, or a group of models, within a key, a user or a team.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{prompt_tokens, sized, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{prompt_tokens, sized_body, wait_until};
 use futures_util::future::join_all;
 use support::{ClusterBuilder, Reply};
 
@@ -17,12 +17,12 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     }
     let cluster = cluster.start().await.unwrap();
     let node = &cluster.nodes[0];
-    done(node, &["team", "create", "--name", "core", "--budget-usd-per-day", "100"]).await;
-    done(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "5"]).await;
-    let key = done(node, &["key", "create", "--name", "app", "--team", "core"]).await;
+    cli_json(node, &["team", "create", "--name", "core", "--budget-usd-per-day", "100"]).await;
+    cli_json(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "5"]).await;
+    let key = cli_json(node, &["key", "create", "--name", "app", "--team", "core"]).await;
     let key = key["key"].as_str().unwrap();
     let ask = async |node: usize, model: &str| {
-        cluster.clients[node % 3].with_key(key).chat(&sized(model, "x", 100)).await.unwrap()
+        cluster.clients[node % 3].with_key(key).chat(&sized_body(model, "x", 100)).await.unwrap()
     };
 
     let all = join_all((0..18).map(|turn| ask(turn, ["dear-1", "dear-2", "best"][turn / 6]))).await;
@@ -34,9 +34,9 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
         "{rejected:?}"
     );
     assert_eq!(ask(2, "cheap").await.status, 200);
-    assert_eq!(done(node, &["usage", "verify"]).await["agree"], true);
+    assert_eq!(cli_json(node, &["usage", "verify"]).await["agree"], true);
     for args in [&["quota", "show", "team:core"][..], &["quota", "show"], &["me", "--api-key", key]] {
-        let shown = said(&gateway(node, args).await);
+        let shown = output_text(&gateway(node, args).await);
         assert!(
             shown.lines().any(|line| line.contains("core") && line.contains("budget_usd for dear-*  $5.00")),
             "{shown}"
@@ -44,10 +44,10 @@ async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models(
     }
 
     // A raised budget keeps the existing spend. Once the budget is removed, no limit applies.
-    done(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "6"]).await;
-    until(async || ask(2, "dear-2").await.status == 200).await;
+    cli_json(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "6"]).await;
+    wait_until(async || ask(2, "dear-2").await.status == 200).await;
     assert_eq!(ask(1, "dear-1").await.status, 429);
-    done(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "none"]).await;
-    until(async || ask(1, "dear-1").await.status == 200).await;
-    assert!(!said(&gateway(node, &["quota", "show"]).await).contains("dear"));
+    cli_json(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "none"]).await;
+    wait_until(async || ask(1, "dear-1").await.status == 200).await;
+    assert!(!output_text(&gateway(node, &["quota", "show"]).await).contains("dear"));
 }

@@ -1,7 +1,7 @@
 //! Tests adding, changing, testing and removing models while the nodes serve traffic.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, sized_body, wait_until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -14,29 +14,29 @@ use support::{ClusterBuilder, GatewayClient, Reply, Script, clock};
 use tokio::task::JoinSet;
 
 /// The maximum time for which a node may still use the previous models after a change.
-const IN_FORCE_WITHIN_US: u64 = 1_000_000;
+const APPLIED_WITHIN_US: u64 = 1_000_000;
 
-async fn status(client: &GatewayClient, model: &str) -> u16 {
+async fn chat_status(client: &GatewayClient, model: &str) -> u16 {
     client.chat(&chat_body(model, "x", 20)).await.unwrap().status
 }
 
 #[tokio::test]
 async fn one_command_adds_a_model_that_serves_its_first_response() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    assert_eq!(status(&app.client, "new").await, 404);
+    assert_eq!(chat_status(&app.client, "new").await, 404);
     let url = app.upstream.base_url();
     let add = ["model", "add", "new", "--url", &url, "--upstream-model", "behind", "--fallback", "m"];
-    let added = said(&gateway(&app.gateway, &add).await);
+    let added = output_text(&gateway(&app.gateway, &add).await);
     assert!(added.contains("plain") && added.contains("passed"), "{added}");
     let before = app.upstream.calls().len();
-    assert_eq!(status(&app.client, "new").await, 200);
+    assert_eq!(chat_status(&app.client, "new").await, 200);
     assert_eq!(app.upstream.calls()[before].json()["model"], "behind");
 
     // Mistakes are reported before any request is routed to the model.
     let rejection_of = async |args: &[&str]| {
         let output = gateway(&app.gateway, args).await;
-        assert_ne!(output.status.code(), Some(0), "{args:?}: {}", said(&output));
-        said(&output)
+        assert_ne!(output.status.code(), Some(0), "{args:?}: {}", output_text(&output));
+        output_text(&output)
     };
     assert!(rejection_of(&add).await.contains("already exists"));
     assert!(rejection_of(&["model", "add", "m", "--url", &url]).await.contains("is defined in a configuration file"));
@@ -47,23 +47,23 @@ async fn one_command_adds_a_model_that_serves_its_first_response() {
     assert!(rejection_of(&["model", "set", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
 
     // The model's limit is stored in the ledger, and more targets can be added.
-    done(&app.gateway, &["model", "set", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
-    let pools = done(&app.gateway, &["pool", "list"]).await;
+    cli_json(&app.gateway, &["model", "set", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
+    let pools = cli_json(&app.gateway, &["pool", "list"]).await;
     let pool = pools["pools"].as_array().unwrap().iter().find(|pool| pool["model"] == "new").unwrap().clone();
     assert_eq!((&pool["limits"]["rps"], &pool["in_file"]), (&json!(1), &Value::Null), "{pool}");
-    done(&app.gateway, &["target", "add", "new", "east", "--url", &url, "--upstream-model", "eastern"]).await;
-    let shown = done(&app.gateway, &["model", "show", "new"]).await;
+    cli_json(&app.gateway, &["target", "add", "new", "east", "--url", &url, "--upstream-model", "eastern"]).await;
+    let shown = cli_json(&app.gateway, &["model", "show", "new"]).await;
     let names: Vec<_> = shown["targets"].as_array().unwrap().iter().map(|target| target["name"].clone()).collect();
     assert_eq!(names, ["new", "east"], "{shown}");
 
     // A model cannot be removed while an alias refers to it, but an unreferenced model can.
-    done(&app.gateway, &["alias", "set", "best", "new"]).await;
+    cli_json(&app.gateway, &["alias", "set", "best", "new"]).await;
     let message = rejection_of(&["model", "remove", "new", "--yes"]).await;
     assert!(message.contains("Cannot delete model \"new\", because alias \"best\" refers to it."), "{message}");
-    done(&app.gateway, &["alias", "remove", "best"]).await;
-    done(&app.gateway, &["model", "remove", "new", "--yes"]).await;
-    assert_eq!(status(&app.client, "new").await, 404);
-    let audit = said(&gateway(&app.gateway, &["audit"]).await);
+    cli_json(&app.gateway, &["alias", "remove", "best"]).await;
+    cli_json(&app.gateway, &["model", "remove", "new", "--yes"]).await;
+    assert_eq!(chat_status(&app.client, "new").await, 404);
+    let audit = output_text(&gateway(&app.gateway, &["audit"]).await);
     assert!(audit.contains("model.set") && audit.contains("model.remove"), "{audit}");
 }
 
@@ -74,10 +74,10 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     let key = app.gateway.data_dir().with_extension("sk");
     std::fs::write(&key, "sk-hunter2\n").unwrap();
     let add = ["model", "add", "own", "--url", &url, "--key-file", key.to_str().unwrap()];
-    let added = said(&gateway(&app.gateway, &add).await);
-    done(&app.gateway, &["model", "add", "named", "--url", &url, "--secret", "shared"]).await;
+    let added = output_text(&gateway(&app.gateway, &add).await);
+    cli_json(&app.gateway, &["model", "add", "named", "--url", &url, "--secret", "shared"]).await;
     let sent = async |model: &str| {
-        assert_eq!(status(&app.client, model).await, 200);
+        assert_eq!(chat_status(&app.client, model).await, 200);
         app.upstream.calls().last().unwrap().header("authorization").unwrap_or_default().to_owned()
     };
     assert_eq!((sent("own").await, sent("named").await), ("Bearer sk-hunter2".into(), "Bearer sk-of-the-file".into()));
@@ -85,7 +85,7 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     for args in
         [&["model", "list"][..], &["model", "show", "own"], &["config", "export"], &["config", "history"], &["audit"]]
     {
-        all.push_str(&said(&gateway(&app.gateway, &[args, &["--output", "json"]].concat()).await));
+        all.push_str(&output_text(&gateway(&app.gateway, &[args, &["--output", "json"]].concat()).await));
     }
     assert!(
         !all.contains("hunter2") && !all.contains("sk-of-the-file") && !app.gateway.log().contains("hunter2"),
@@ -93,9 +93,9 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
     );
     // Values that an export omits do not count as changes.
     let file = app.gateway.data_dir().with_extension("export");
-    std::fs::write(&file, said(&gateway(&app.gateway, &["config", "export"]).await)).unwrap();
+    std::fs::write(&file, output_text(&gateway(&app.gateway, &["config", "export"]).await)).unwrap();
     let same = gateway(&app.gateway, &["config", "diff", file.to_str().unwrap()]).await;
-    assert_eq!((same.status.code(), said(&same).trim()), (Some(0), "No changes."));
+    assert_eq!((same.status.code(), output_text(&same).trim()), (Some(0), "No changes."));
     let (status_code, said) = app
         .client
         .admin(Method::PUT, "/models/own", Some(&json!({ "set": { "api_key": "file:/etc/hostname" } })))
@@ -108,12 +108,12 @@ async fn a_provider_api_key_is_sent_only_to_that_provider() {
 async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for model in ["a", "b"] {
-        done(&app.gateway, &["model", "add", model, "--dialect", "loopback"]).await;
+        cli_json(&app.gateway, &["model", "add", model, "--dialect", "loopback"]).await;
     }
-    done(&app.gateway, &["model", "remove", "a", "--yes"]).await;
-    let back = done(&app.gateway, &["config", "rollback", "2"]).await;
+    cli_json(&app.gateway, &["model", "remove", "a", "--yes"]).await;
+    let back = cli_json(&app.gateway, &["config", "rollback", "2"]).await;
     assert_eq!((&back["version"], back["changes"].as_array().unwrap().len()), (&json!(4), 1), "{back}");
-    assert_eq!([status(&app.client, "a").await, status(&app.client, "b").await], [200, 200]);
+    assert_eq!([chat_status(&app.client, "a").await, chat_status(&app.client, "b").await], [200, 200]);
 
     let file = app.gateway.data_dir().with_extension("apply");
     let path = file.to_str().unwrap();
@@ -123,20 +123,21 @@ async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     let utf16 = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes);
     std::fs::write(&file, utf16.collect::<Vec<u8>>()).unwrap();
     let differ = gateway(&app.gateway, &["config", "diff", path]).await;
-    assert_eq!(differ.status.code(), Some(3), "{}", said(&differ));
+    assert_eq!(differ.status.code(), Some(3), "{}", output_text(&differ));
     for line in ["a removed", "b changed", "  + max_rps = 7", "c added", "Nothing was changed. This is a preview."] {
-        assert!(said(&differ).contains(line), "{line}: {}", said(&differ));
+        assert!(output_text(&differ).contains(line), "{line}: {}", output_text(&differ));
     }
-    done(&app.gateway, &["config", "apply", path]).await;
-    assert_eq!([status(&app.client, "a").await, status(&app.client, "c").await], [404, 200]);
+    cli_json(&app.gateway, &["config", "apply", path]).await;
+    assert_eq!([chat_status(&app.client, "a").await, chat_status(&app.client, "c").await], [404, 200]);
     std::fs::write(&file, format!("{text}fallback = [\"nobody\"]\n")).unwrap();
     let rejected = gateway(&app.gateway, &["config", "apply", path]).await;
     assert!(
-        said(&rejected).contains("model \"c\" invalid, so it was not saved. `fallback` refers to model \"nobody\""),
+        output_text(&rejected)
+            .contains("model \"c\" invalid, so it was not saved. `fallback` refers to model \"nobody\""),
         "{}",
-        said(&rejected)
+        output_text(&rejected)
     );
-    assert_eq!(status(&app.client, "c").await, 200);
+    assert_eq!(chat_status(&app.client, "c").await, 200);
 }
 
 #[tokio::test]
@@ -152,11 +153,11 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
         &["time-rule", "set", "night", "--from", "20:00", "--to", "06:00", "--set", "team:search.rps=50"],
     ] {
         let output = gateway(&app.gateway, args).await;
-        assert!(output.status.success(), "{args:?}: {}", said(&output));
+        assert!(output.status.success(), "{args:?}: {}", output_text(&output));
     }
     let path = app.gateway.data_dir().with_extension("all");
     let file = path.to_str().unwrap();
-    let text = said(&gateway(&app.gateway, &["config", "export"]).await);
+    let text = output_text(&gateway(&app.gateway, &["config", "export"]).await);
     for part in [
         "[profiles.small]\ntokens_per_day = 1000",
         "[prices.m]\ninput_nano_usd_per_1k = 3000000",
@@ -170,49 +171,49 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     }
     std::fs::write(&path, &text).unwrap();
     let same = gateway(&app.gateway, &["config", "diff", file]).await;
-    assert_eq!(same.status.code(), Some(0), "{}", said(&same));
+    assert_eq!(same.status.code(), Some(0), "{}", output_text(&same));
 
     let changed =
         text.replace("rps = 5\n", "rps = 9\n").replace("\"redact\"", "\"monitor\"").replace("= 1000", "= 2000");
     std::fs::write(&path, &changed).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
     assert!(
-        said(&applied).contains("team search changed") && said(&applied).contains("  + rps = 9"),
+        output_text(&applied).contains("team search changed") && output_text(&applied).contains("  + rps = 9"),
         "{}",
-        said(&applied)
+        output_text(&applied)
     );
-    assert_eq!(done(&app.gateway, &["team", "show", "search"]).await["rps"], 9);
+    assert_eq!(cli_json(&app.gateway, &["team", "show", "search"]).await["rps"], 9);
     assert_eq!(
-        done(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"],
+        cli_json(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"],
         2000,
         "a profile hands its limits down"
     );
     let repriced = changed.replace("= 3000000", "= 4000000");
     std::fs::write(&path, &repriced).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
-    assert!(said(&applied).contains("price m changed"), "{}", said(&applied));
+    assert!(output_text(&applied).contains("price m changed"), "{}", output_text(&applied));
     let same = gateway(&app.gateway, &["config", "diff", file]).await;
-    assert_eq!(same.status.code(), Some(0), "{}", said(&same));
+    assert_eq!(same.status.code(), Some(0), "{}", output_text(&same));
     // A user who replaces a profile with an individual limit has only that limit.
     let other = changed.replace("[users.ann]\nprofile = \"small\"", "[users.ann]\ntokens_per_day = 7");
     let start = other.find("[profiles.small]").unwrap();
     let end = start + other[start..].find("\n\n").unwrap();
     std::fs::write(&path, format!("{}[profiles]{}", &other[..start], &other[end..])).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
-    assert!(said(&applied).contains("profile small removed"), "{}", said(&applied));
-    assert_eq!(done(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 7);
+    assert!(output_text(&applied).contains("profile small removed"), "{}", output_text(&applied));
+    assert_eq!(cli_json(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 7);
     std::fs::write(&path, &changed).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
-    assert!(applied.status.success(), "{}", said(&applied));
-    assert_eq!(done(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 2000);
+    assert!(applied.status.success(), "{}", output_text(&applied));
+    assert_eq!(cli_json(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 2000);
 
     // The last section is rejected, so the earlier sections are not applied either.
     let broken = changed.replace("rps = 9\n", "rps = 11\n").replace("\"monitor\"", "\"sometimes\"");
     std::fs::write(&path, format!("{broken}\n[provider.local.more]\ndialect = \"loopback\"\n")).unwrap();
     let rejected = gateway(&app.gateway, &["config", "apply", file]).await;
-    assert!(said(&rejected).contains("Nothing was changed"), "{}", said(&rejected));
-    assert_eq!(done(&app.gateway, &["team", "show", "search"]).await["rps"], 9);
-    assert_eq!(status(&app.client, "more").await, 404);
+    assert!(output_text(&rejected).contains("Nothing was changed"), "{}", output_text(&rejected));
+    assert_eq!(cli_json(&app.gateway, &["team", "show", "search"]).await["rps"], 9);
+    assert_eq!(chat_status(&app.client, "more").await, 404);
 }
 
 #[tokio::test]
@@ -222,9 +223,9 @@ async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixe
     let text = std::fs::read_to_string(&file).unwrap();
     let more = format!("{text}\n[provider.local.late]\ndialect = \"loopback\"\n");
     std::fs::write(&file, &more).unwrap();
-    until(async || status(&cluster.clients[1], "late").await == 200).await;
-    until(async || {
-        let doctor = said(&gateway(&cluster.nodes[0], &["doctor"]).await);
+    wait_until(async || chat_status(&cluster.clients[1], "late").await == 200).await;
+    wait_until(async || {
+        let doctor = output_text(&gateway(&cluster.nodes[0], &["doctor"]).await);
         doctor.contains("models_differ") && doctor.contains("is missing \"late\"")
     })
     .await;
@@ -233,8 +234,8 @@ async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixe
         let text = std::fs::read_to_string(&file).unwrap();
         std::fs::write(&file, format!("{text}\n[provider.local.late]\ndialect = \"loopback\"\n")).unwrap();
     }
-    until(async || !said(&gateway(&cluster.nodes[0], &["doctor"]).await).contains("models_differ")).await;
-    assert_eq!(status(&cluster.clients[2], "late").await, 200);
+    wait_until(async || !output_text(&gateway(&cluster.nodes[0], &["doctor"]).await).contains("models_differ")).await;
+    assert_eq!(chat_status(&cluster.clients[2], "late").await, 200);
     cluster.nodes[0].kill9().await.unwrap();
 }
 
@@ -245,7 +246,7 @@ async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixe
 struct State {
     from_us: u64,
     until_us: u64,
-    is: u64,
+    version: u64,
 }
 
 /// The state history of each model. A model does not exist until a state is recorded for it.
@@ -256,13 +257,13 @@ type States = BTreeMap<usize, Vec<State>>;
 async fn every_response_matches_a_state_within_a_second_of_the_change() {
     const MODELS: usize = 100;
     /// The number of administrators who change models concurrently.
-    const AT_ONCE: usize = 4;
+    const CONCURRENT_ADMINS: usize = 4;
     let reply_with = |text: &str| Reply::default().text(text);
     let script = Script::default().on_model("v1", reply_with("v1")).on_model("v2", reply_with("v2"));
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(100_000)).script(script);
     let mut cluster = builder.start().await.unwrap();
     let url = cluster.upstream.base_url();
-    let none = State { from_us: 0, until_us: u64::MAX, is: 0 };
+    let none = State { from_us: 0, until_us: u64::MAX, version: 0 };
     let states: Arc<Mutex<States>> = Arc::new(Mutex::new((0..MODELS).map(|model| (model, vec![none])).collect()));
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicU64::new(0));
@@ -279,7 +280,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                 }
                 let model = turn * 7 % MODELS;
                 let started = clock::boot_us();
-                let body = sized(&format!("added-{model}"), "x", 40);
+                let body = sized_body(&format!("added-{model}"), "x", 40);
                 // A client tries another node if one does not respond.
                 let mut outcome = None;
                 for attempt in 0..3 {
@@ -295,8 +296,8 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                 let seen: u64 = if reply.status == 404 { 0 } else { text.trim_start_matches('v').parse().unwrap() };
                 let all = states.lock().unwrap()[&model].clone();
                 let matches_state = |state: &State| {
-                    let until_us = state.until_us.saturating_add(IN_FORCE_WITHIN_US);
-                    state.is == seen && state.from_us <= ended && until_us >= started
+                    let until_us = state.until_us.saturating_add(APPLIED_WITHIN_US);
+                    state.version == seen && state.from_us <= ended && until_us >= started
                 };
                 assert!(all.iter().any(matches_state), "added-{model} was {seen} from {started} to {ended}: {all:?}");
                 served.fetch_add(1, Ordering::Relaxed);
@@ -304,7 +305,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
         });
     }
     let change = async |cluster: &support::Cluster, alive: &[usize], model: usize, state: u64| {
-        let next = State { from_us: clock::boot_us(), until_us: u64::MAX, is: state };
+        let next = State { from_us: clock::boot_us(), until_us: u64::MAX, version: state };
         states.lock().unwrap().get_mut(&model).unwrap().push(next);
         let path = format!("/models/added-{model}");
         let body = json!({ "new": state == 1, "untested": true,
@@ -325,7 +326,9 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, again).await.unwrap_or_else(|_| panic!("added-{model} never became {state}"));
+        tokio::time::timeout(TEST_TIMEOUT, again)
+            .await
+            .unwrap_or_else(|_| panic!("added-{model} never became {state}"));
         let mut states = states.lock().unwrap();
         let before = states.get_mut(&model).unwrap().iter_mut().rev().nth(1).unwrap();
         before.until_us = clock::boot_us();
@@ -333,14 +336,14 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
     for (down, state) in [(0, 1), (1, 2), (2, 0)] {
         let started = clock::boot_us();
         let alive: Vec<usize> = (0..3).filter(|node| *node != down).collect();
-        for first in (0..MODELS).step_by(AT_ONCE) {
-            if first == MODELS / 4 / AT_ONCE * AT_ONCE {
+        for first in (0..MODELS).step_by(CONCURRENT_ADMINS) {
+            if first == MODELS / 4 / CONCURRENT_ADMINS * CONCURRENT_ADMINS {
                 cluster.nodes[down].kill9().await.unwrap();
             }
-            if first == MODELS / 4 / AT_ONCE * AT_ONCE * 3 {
+            if first == MODELS / 4 / CONCURRENT_ADMINS * CONCURRENT_ADMINS * 3 {
                 cluster.restart(down + 1).await.unwrap();
             }
-            let some = first..MODELS.min(first + AT_ONCE);
+            let some = first..MODELS.min(first + CONCURRENT_ADMINS);
             join_all(some.map(|model| change(&cluster, &alive, model, state))).await;
         }
         let each_ms = (clock::boot_us() - started) / 1_000 / MODELS as u64;
@@ -362,7 +365,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
 #[tokio::test]
 async fn dev_mode_serves_providers_with_keys_in_the_environment_and_shows_no_key() {
     let node = support::GatewayBuilder::dev(GATEWAYD).env("ANTHROPIC_API_KEY", "sk-hunter2").start().await.unwrap();
-    let listed = said(&gateway(&node, &["model", "list"]).await);
+    let listed = output_text(&gateway(&node, &["model", "list"]).await);
     assert!(listed.contains("claude-*") && listed.contains("https://api.anthropic.com/v1"), "{listed}");
     let all = format!("{listed}{}", node.log());
     assert!(!all.contains("hunter2") && !listed.contains("gpt-"), "{all}");
@@ -374,16 +377,20 @@ async fn commands_cannot_change_file_managed_models() {
     let add = ["model", "add", "new", "--url", &app.upstream.base_url()];
     let rejected = gateway(&app.gateway, &add).await;
     assert_ne!(rejected.status.code(), Some(0));
-    assert!(said(&rejected).contains("Models can only be changed in the configuration files"), "{}", said(&rejected));
-    assert_eq!((status(&app.client, "new").await, status(&app.client, "m").await), (404, 200));
+    assert!(
+        output_text(&rejected).contains("Models can only be changed in the configuration files"),
+        "{}",
+        output_text(&rejected)
+    );
+    assert_eq!((chat_status(&app.client, "new").await, chat_status(&app.client, "m").await), (404, 200));
 }
 
 #[tokio::test]
 async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
     let app = app().pool("m", |pool| pool).set("secrets.vault", "command:echo sk-of-vault").start().await.unwrap();
     let url = app.upstream.base_url();
-    done(&app.gateway, &["model", "add", "new", "--url", &url, "--secret", "vault"]).await;
-    assert_eq!(status(&app.client, "new").await, 200);
+    cli_json(&app.gateway, &["model", "add", "new", "--url", &url, "--secret", "vault"]).await;
+    assert_eq!(chat_status(&app.client, "new").await, 200);
     assert_eq!(app.upstream.calls().last().unwrap().header("authorization"), Some("Bearer sk-of-vault"));
 
     let marker_file = app.gateway.data_dir().with_extension("ran");
@@ -400,6 +407,6 @@ async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
     let rule = json!({ "mode": "redact", "guardrail": url, "service_key": command });
     let (code, response) = app.client.admin(Method::PUT, "/firewall/rules/policy", Some(&rule)).await.unwrap();
     assert!(code < 500, "{response}");
-    status(&app.client, "m").await;
+    chat_status(&app.client, "m").await;
     assert!(!marker_file.exists(), "a request had a command run");
 }

@@ -4,7 +4,7 @@
 use crate::tidy::{files, is_test};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) type Uses = BTreeMap<String, BTreeSet<String>>;
+pub(crate) type Dependencies = BTreeMap<String, BTreeSet<String>>;
 
 /// Folders whose cycles predate this check. Do not add to this list.
 const FOLDERS_WITH_CYCLES: &[&str] = &[
@@ -59,8 +59,8 @@ fn only_listed_folders_have_cycles_between_their_modules() {
 }
 
 /// Returns the dependencies between sibling modules, for each folder below a crate's `src`.
-fn dependencies_within_folders() -> BTreeMap<String, Uses> {
-    let mut graphs = BTreeMap::<String, Uses>::new();
+fn dependencies_within_folders() -> BTreeMap<String, Dependencies> {
+    let mut graphs = BTreeMap::<String, Dependencies>::new();
     for (path, text) in files(&[".rs"]).iter().filter(|(path, _)| !is_test(path)) {
         let Some((package, file)) = path.split_once("/src/") else { continue };
         let segments: Vec<_> = file.trim_end_matches(".rs").split('/').filter(|&name| name != "mod").collect();
@@ -76,8 +76,8 @@ fn dependencies_within_folders() -> BTreeMap<String, Uses> {
 
 #[test]
 fn a_dependency_cycle_is_detected() {
-    let uses = |pairs: &[(&str, &str)]| -> Uses {
-        let mut uses = Uses::new();
+    let uses = |pairs: &[(&str, &str)]| -> Dependencies {
+        let mut uses = Dependencies::new();
         for (one, other) in pairs {
             uses.entry((*one).to_owned()).or_default().insert((*other).to_owned());
         }
@@ -101,7 +101,7 @@ fn names_of(text: &str, depth: usize) -> Vec<String> {
 }
 
 /// Returns the top-level modules that each top-level module of a crate uses, excluding tests.
-pub(crate) fn uses_of(folder: &str) -> Uses {
+pub(crate) fn uses_of(folder: &str) -> Dependencies {
     let files = files(&[".rs"]);
     let sources: Vec<_> = files.iter().filter(|(path, _)| path.starts_with(folder) && !is_test(path)).collect();
     let (_, lib) = sources.iter().find(|(path, _)| path.ends_with("/lib.rs")).expect("a crate has a lib.rs");
@@ -114,7 +114,7 @@ pub(crate) fn uses_of(folder: &str) -> Uses {
         let (module, names) = line.split_once("::").expect("a module is named");
         names.split(|c: char| !c.is_alphanumeric() && c != '_').for_each(|name| _ = shown.insert(name, module));
     }
-    let mut uses = Uses::new();
+    let mut uses = Dependencies::new();
     for (path, text) in sources.iter().filter(|(path, _)| !path.ends_with("/lib.rs")) {
         let path: Vec<_> =
             path[folder.len()..].trim_end_matches(".rs").split('/').filter(|&name| name != "mod").collect();
@@ -174,8 +174,8 @@ fn first_names(rest: &str) -> Vec<String> {
 }
 
 /// Returns a dependency path from a module back to itself, if there is such a path.
-fn find_cycle(uses: &Uses) -> Option<Vec<String>> {
-    fn walk<'a>(uses: &'a Uses, from: &'a str, way: &mut Vec<&'a str>, done: &mut BTreeSet<&'a str>) -> bool {
+fn find_cycle(uses: &Dependencies) -> Option<Vec<String>> {
+    fn walk<'a>(uses: &'a Dependencies, from: &'a str, way: &mut Vec<&'a str>, done: &mut BTreeSet<&'a str>) -> bool {
         if let Some(at) = way.iter().position(|&name| name == from) {
             way.drain(..at);
             way.push(from);

@@ -1,8 +1,8 @@
 //! Every view of usage gives the same numbers as the usage records, by outcome and in the days of `quotas.time_zone`.
 
-use crate::command::{done, gateway, said};
+use crate::command::{cli_json, gateway, output_text};
 use crate::console::signed_in;
-use crate::rig::{app, client_with, sized, until, usage_rows};
+use crate::rig::{app, client_with, sized_body, usage_rows, wait_until};
 use calamine::{Reader, Xlsx};
 use gateway_config::calendar::Calendar;
 use reqwest::Method;
@@ -33,7 +33,7 @@ fn total(all: impl IntoIterator<Item = Numbers>) -> Numbers {
 
 async fn export(app: &TestApp, args: &[&str]) -> String {
     let output = gateway(&app.gateway, &[&["usage", "export"], args].concat()).await;
-    assert!(output.status.success(), "{args:?}: {}", said(&output));
+    assert!(output.status.success(), "{args:?}: {}", output_text(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -63,10 +63,10 @@ async fn send_mix(client: &GatewayClient, times: u64) {
             ("forbidden", "x", 403),
             ("down", "x", 502),
         ] {
-            assert_eq!(client.chat(&sized(model, text, 60)).await.unwrap().status, status, "{model} {text}");
+            assert_eq!(client.chat(&sized_body(model, text, 60)).await.unwrap().status, status, "{model} {text}");
         }
-        assert!(!client.chat_stream(&sized("m", "interrupt", 60)).await.unwrap().is_done());
-        let over_the_quota = sized("m", &"x".repeat(10_000), 10_060);
+        assert!(!client.chat_stream(&sized_body("m", "interrupt", 60)).await.unwrap().is_done());
+        let over_the_quota = sized_body("m", &"x".repeat(10_000), 10_060);
         assert_eq!(client.chat(&over_the_quota).await.unwrap().status / 100, 4);
     }
 }
@@ -86,17 +86,17 @@ async fn every_view_agrees_with_the_usage_records() {
     let mut app = app.set("quotas.time_zone", zone).set("circuit.failures", 0).script(script).start().await.unwrap();
     let mut keys = Vec::new();
     for (team, times) in TEAMS {
-        done(&app.gateway, &["team", "create", "--name", team]).await;
+        cli_json(&app.gateway, &["team", "create", "--name", team]).await;
         let fields =
             json!({ "name": team, "team": team, "tag": team, "models": ["m", "down"], "tokens_per_day": 9_000 });
         let client = client_with(&app, fields).await;
         send_mix(&client, times).await;
         keys.push(client.key().to_owned());
     }
-    assert_eq!(app.client.with_key("tok_unknown").chat(&sized("m", "x", 60)).await.unwrap().status, 401);
+    assert_eq!(app.client.with_key("tok_unknown").chat(&sized_body("m", "x", 60)).await.unwrap().status, 401);
     let records = usage_rows(&app.client, 15).await;
     let by_team = async |app: &TestApp| app.client.admin(Method::GET, "/usage/summary?by=team", None).await.unwrap().1;
-    until(async || total(by_team(&app).await["sums"].as_array().unwrap().iter().map(numbers))[6] == 7).await;
+    wait_until(async || total(by_team(&app).await["sums"].as_array().unwrap().iter().map(numbers))[6] == 7).await;
     // Neither the records nor the rejections count again after a restart.
     app.restart().await.unwrap();
 
@@ -125,7 +125,7 @@ async fn every_view_agrees_with_the_usage_records() {
     for ((team, _), key) in TEAMS.into_iter().zip(&keys) {
         check_files(&app, team, expected[team]).await;
         check_own_views(&app, &app.client.with_key(key), expected[team], &today).await;
-        assert_eq!(done(&app.gateway, &["key", "show", team]).await["last_used_on"], *today);
+        assert_eq!(cli_json(&app.gateway, &["key", "show", team]).await["last_used_on"], *today);
     }
     let page = signed_in(&app).await.get("/console/money?by=team").await.1;
     assert!(page.contains(&format!("data-time-zone=\"{zone}\"")), "{page}");
@@ -136,7 +136,7 @@ async fn every_view_agrees_with_the_usage_records() {
     let price =
         ["price", "set", "m", "--input-usd-per-million", "2", "--output-usd-per-million", "8", "--from", "2099-02-01"];
     let midnight = if zone == "Etc/GMT+12" { "2099-02-01T12:00:00Z" } else { "2099-01-31T10:00:00Z" };
-    assert_eq!(done(&app.gateway, &price).await["from"], midnight);
+    assert_eq!(cli_json(&app.gateway, &price).await["from"], midnight);
 }
 
 async fn check_groupings(app: &TestApp, all: Numbers, today: &str) {
@@ -188,7 +188,7 @@ async fn check_own_views(app: &TestApp, client: &GatewayClient, expected: Number
     assert_eq!(total(me["used"]["models"].as_array().unwrap().iter().map(numbers)), expected, "{me}");
     let mut command = crate::command::command(&["me"]);
     command.env("TOKLIGENCE_ENDPOINT", app.gateway.base_url()).env("TOKLIGENCE_API_KEY", client.key());
-    let shown = said(&command.output().await.unwrap());
+    let shown = output_text(&command.output().await.unwrap());
     assert!(shown.contains("UPSTREAM ERRORS") && shown.contains("forbidden"), "{shown}");
 
     let info = get(client, "/key/info").await;

@@ -1,6 +1,6 @@
 //! A node that is short of CPU sheds the key that floods it, charges nothing for that, and keeps serving everything else.
 
-use crate::rig::{PATIENCE, app, begin, client_with, replies, sized, until};
+use crate::rig::{TEST_TIMEOUT, app, client_with, join_replies, sized_body, spawn_chat, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     let flooder = client_with(&app, json!({"name": "flood", "priority": 7})).await;
     let peer = client_with(&app, json!({"name": "peer", "priority": 7})).await;
     let urgent = client_with(&app, json!({"name": "urgent", "priority": 0})).await;
-    let held: Vec<_> = (0..HELD).map(|_| begin(&flooder, sized("slow", "x", 40), &[])).collect();
+    let held: Vec<_> = (0..HELD).map(|_| spawn_chat(&flooder, sized_body("slow", "x", 40), &[])).collect();
     app.upstream.wait_in_flight(HELD).await;
 
     let turns = ["user", "assistant"].into_iter().cycle().take(401);
@@ -58,7 +58,7 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     let counts = Arc::new(Flood::default());
     let mut connections = JoinSet::new();
     let mut others = 0;
-    let deadline = tokio::time::Instant::now() + 3 * PATIENCE;
+    let deadline = tokio::time::Instant::now() + 3 * TEST_TIMEOUT;
     while counts.shed.load(Ordering::Relaxed) == 0 {
         assert!(tokio::time::Instant::now() < deadline, "{} connections were not shed", connections.len());
         for _ in 0..FLOOD_STEP.min(FLOOD_MAX - connections.len()) {
@@ -67,7 +67,7 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     for client in [&urgent, &peer].repeat(5) {
-        assert_eq!(client.chat(&sized("m", "x", 40)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 40)).await.unwrap().status, 200);
         others += 1;
     }
     assert_eq!(peer.send(peer.request(Method::GET, "/health/ready")).await.unwrap().status, 200);
@@ -81,8 +81,8 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     connections.join_all().await;
 
     app.upstream.open_at("slow");
-    assert!(replies(held).await.iter().all(|reply| reply.status == 200), "waiting for a provider is not overload");
-    assert_eq!(flooder.chat(&sized("m", "x", 40)).await.unwrap().status, 200);
+    assert!(join_replies(held).await.iter().all(|reply| reply.status == 200), "waiting for a provider is not overload");
+    assert_eq!(flooder.chat(&sized_body("m", "x", 40)).await.unwrap().status, 200);
     let served = counts.served.load(Ordering::Relaxed) + HELD + others + 1;
     let shed = counts.shed.load(Ordering::Relaxed);
     assert_eq!(app.upstream.stats().requests, served, "no shed request reached the provider");
@@ -90,7 +90,7 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     assert_eq!(metrics.get("tokligence_overload_shed_total", &[("priority", "7")]), Some(shed as f64));
     assert_eq!(metrics.sum("tokligence_overload_shed_total", &[]), shed as f64);
     assert_eq!(metrics.get("tokligence_overload_waiting", &[]), Some(0.0));
-    until(async || {
+    wait_until(async || {
         let (_, summary) = app.client.admin(Method::GET, "/usage/summary?by=key", None).await.unwrap();
         let rows = summary["sums"].as_array().unwrap_or_else(|| panic!("{summary}"));
         let total = |field: &str| rows.iter().map(|row| row[field].as_u64().unwrap()).sum::<u64>();

@@ -1,8 +1,8 @@
 //! Tests finance workflows: reconciling an invoice with recorded usage, correcting a price retroactively, closing a
 //! month, and getting the monthly report.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{app, client_with, prompt_tokens, sized, until, usage_rows};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{app, client_with, prompt_tokens, sized_body, usage_rows, wait_until};
 use crate::stores::Stores;
 use gateway_config::calendar::Calendar;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
         app().pool("m", |pool| pool).script(Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
     let node = &app.gateway;
-    done(
+    cli_json(
         node,
         &[
             "team",
@@ -31,10 +31,10 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
         ],
     )
     .await;
-    done(node, &["quota", "set", "team:core", "--models", "m", "--budget-usd", "7"]).await;
+    cli_json(node, &["quota", "set", "team:core", "--models", "m", "--budget-usd", "7"]).await;
     let client = client_with(&app, json!({ "name": "app", "team": "core", "budget_usd": 30 })).await;
     for _ in 0..4 {
-        assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     }
     let at = usage_rows(&app.client, 4).await[0]["started_at"].as_u64().unwrap();
     let bill = tempfile::NamedTempFile::new().unwrap();
@@ -47,41 +47,43 @@ async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and
     let reconcile = async || gateway(node, &["usage", "reconcile", "openai", bill.path().to_str().unwrap()]).await;
     let differs = reconcile().await;
     assert!(
-        differs.status.code() == Some(3) && said(&differs).contains("4 requests had no price"),
+        differs.status.code() == Some(3) && output_text(&differs).contains("4 requests had no price"),
         "{}",
-        said(&differs)
+        output_text(&differs)
     );
 
     let set = |usd: &'static str| {
         vec!["price", "set", "m", "--input-usd-per-million", usd, "--output-usd-per-million", usd, "--from", &day]
     };
-    let preview = said(&gateway(node, &[set("20000"), vec!["--dry-run"]].concat()).await);
+    let preview = output_text(&gateway(node, &[set("20000"), vec!["--dry-run"]].concat()).await);
     assert!(
         preview.contains("team:core for m") && preview.contains("$8.00") && !preview.contains("key:app"),
         "{preview}"
     );
-    let cost = async || done(node, &["usage", "export", "--by", "team"]).await["sums"][0]["cost_nano_usd"].clone();
+    let cost = async || cli_json(node, &["usage", "export", "--by", "team"]).await["sums"][0]["cost_nano_usd"].clone();
     assert_eq!(cost().await, 0);
 
     for (usd, expected) in [("20000", 8_000_000_000_u64), ("10000", 4_000_000_000)] {
-        assert_eq!(done(node, &set(usd)).await["corrected"]["months"][0]["after_nano_usd"], expected);
+        assert_eq!(cli_json(node, &set(usd)).await["corrected"]["months"][0]["after_nano_usd"], expected);
         assert_eq!(cost().await, expected);
-        assert_eq!(done(node, &["usage", "verify"]).await["agree"], true);
-        let team = done(node, &["quota", "show", "team:core"]).await;
+        assert_eq!(cli_json(node, &["usage", "verify"]).await["agree"], true);
+        let team = cli_json(node, &["quota", "show", "team:core"]).await;
         assert_eq!([&team["quotas"][0]["used"], &team["model_quotas"][0]["used"]], [expected; 2], "{team}");
         if usd == "20000" {
             assert!(
-                said(&reconcile().await).contains(
+                output_text(&reconcile().await).contains(
                     "the same tokens cost $10,000.00 per million on the invoice, but $20,000.00 in the gateway"
                 )
             );
-            assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 429);
+            assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 429);
         }
     }
     assert_eq!(reconcile().await.status.code(), Some(0));
-    until(async || client.chat(&sized("m", "x", 100)).await.unwrap().status == 200).await;
-    assert!(said(&gateway(node, &["usage", "corrections"]).await).contains("-$4.00"));
-    assert!(said(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("one hour after it ends"));
+    wait_until(async || client.chat(&sized_body("m", "x", 100)).await.unwrap().status == 200).await;
+    assert!(output_text(&gateway(node, &["usage", "corrections"]).await).contains("-$4.00"));
+    assert!(
+        output_text(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("one hour after it ends")
+    );
 }
 
 #[tokio::test]
@@ -117,7 +119,7 @@ async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
 
     let node = &app.gateway;
     let month = month.to_string();
-    done(
+    cli_json(
         node,
         &[
             "price",
@@ -136,7 +138,7 @@ async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
         gateway(node, &["usage", "export", "--format", "focus", "--month", &month]).await.stdout,
         file("-focus.csv")
     );
-    let all = said(&gateway(node, &["usage", "export", "--format", "focus"]).await);
+    let all = output_text(&gateway(node, &["usage", "export", "--format", "focus"]).await);
     assert!(
         all.lines().any(
             |line| line.starts_with("-25E-1,") && line.contains(&format!(",Correction,m (correction of {month}),"))

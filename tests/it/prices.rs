@@ -1,7 +1,7 @@
 //! Tests prices from a catalog: the gateway charges what the provider bills, and reports models that have no price.
 
-use crate::rig::{app, sized, usage_rows};
-use crate::user_management::{done, gateway};
+use crate::rig::{app, sized_body, usage_rows};
+use crate::user_management::{gateway, run_line_json};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
@@ -18,7 +18,7 @@ const HAIKU: &str = r#""claude-haiku-5-5": {
 
 /// Builds a response with `prompt` input tokens. Of these, 90,000 are cache reads and 9,000 are cache writes, 2,000 of
 /// which are cached for an hour.
-fn answer(prompt: u64) -> Reply {
+fn reply_with_usage(prompt: u64) -> Reply {
     let usage = json!({
         "input_tokens": prompt - 99_000, "cache_read_input_tokens": 90_000, "cache_creation_input_tokens": 9_000,
         "cache_creation": { "ephemeral_5m_input_tokens": 7_000, "ephemeral_1h_input_tokens": 2_000 }, "output_tokens": 500,
@@ -40,7 +40,7 @@ fn changes(response: &Value) -> Vec<(&str, &str)> {
 async fn catalog_prices_are_charged_exactly() {
     let claude = |pool: support::Pool| pool.set("dialect", "anthropic");
     let app = app().pool("claude-*", claude).pool("llama", |pool| pool).pool("own", |pool| pool);
-    let app = app.set("prices.own.free", true).script(answer(100_000)).start().await.unwrap();
+    let app = app.set("prices.own.free", true).script(reply_with_usage(100_000)).start().await.unwrap();
     let without_price = async || app.client.metrics().await.unwrap().get("tokligence_models_without_price", &[]);
     assert_eq!(without_price().await, Some(2.0));
     assert!(app.gateway.log().contains("claude-*, llama"), "{}", app.gateway.log());
@@ -50,13 +50,13 @@ async fn catalog_prices_are_charged_exactly() {
     let file = app.gateway.data_dir().join("catalogue.json");
     std::fs::write(&file, text).unwrap();
     let import = ["price", "import", file.to_str().unwrap()];
-    let dry_run = done(&app, &[&import[..], &["--dry-run"]].concat()).await;
+    let dry_run = run_line_json(&app, &[&import[..], &["--dry-run"]].concat()).await;
     assert_eq!((changes(&dry_run), without_price().await), (vec![("claude-haiku-5-5", "new")], Some(2.0)));
-    let imported = done(&app, &import).await;
+    let imported = run_line_json(&app, &import).await;
     assert_eq!((changes(&imported), &imported["not_found"]), (vec![("claude-haiku-5-5", "new")], &json!(["llama"])));
-    assert_eq!(changes(&done(&app, &import).await), [("claude-haiku-5-5", "unchanged")]);
+    assert_eq!(changes(&run_line_json(&app, &import).await), [("claude-haiku-5-5", "unchanged")]);
     assert_eq!(without_price().await, Some(1.0));
-    let listed = done(&app, &["price", "list"]).await;
+    let listed = run_line_json(&app, &["price", "list"]).await;
     let listed: Vec<_> = listed.as_array().unwrap().iter().map(|row| json!([row["model"], row["source"]])).collect();
     assert_eq!(
         listed,
@@ -67,8 +67,8 @@ async fn catalog_prices_are_charged_exactly() {
     // at 0.125, 2,000 one-hour cache writes at 0.20 and 500 output tokens at 0.50. The total is 0.0001 + 0.0009 +
     // 0.000875 + 0.0004 + 0.00025. With one more token, everything costs five times as much.
     for (calls, prompt, cost) in [(1, 100_000, 2_525_000), (2, 100_001, 5 * 2_525_000 + 500)] {
-        app.upstream.set(answer(prompt));
-        assert_eq!(app.client.chat(&sized("claude-haiku-5-5", "x", 9_000)).await.unwrap().status, 200);
+        app.upstream.set(reply_with_usage(prompt));
+        assert_eq!(app.client.chat(&sized_body("claude-haiku-5-5", "x", 9_000)).await.unwrap().status, 200);
         let rows = usage_rows(&app.client, calls).await;
         assert!(rows.iter().any(|row| row["cost_nano_usd"] == cost), "{cost}: {rows:#?}");
     }
@@ -87,11 +87,11 @@ async fn an_invalid_catalog_changes_nothing_and_reports_why() {
             "{error}"
         );
     }
-    assert_eq!(done(&app, &["price", "list"]).await[0]["source"], Value::Null);
+    assert_eq!(run_line_json(&app, &["price", "list"]).await[0]["source"], Value::Null);
 }
 
 /// Serves the current value of `text` over HTTP, and returns the URL.
-fn published(text: &Arc<Mutex<String>>) -> String {
+fn serve_catalog(text: &Arc<Mutex<String>>) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/prices.json", listener.local_addr().unwrap());
     let text = text.clone();
@@ -117,14 +117,17 @@ async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
     };
     let text = Arc::new(Mutex::new(catalogue("1e-07", "1e-06")));
     let claude = |pool: support::Pool| pool.set("dialect", "anthropic");
-    let app = app().pool("claude-*", claude).set("price_catalogue.url", published(&text)).start().await.unwrap();
-    let first = done(&app, &["price", "update"]).await;
+    let app = app().pool("claude-*", claude).set("price_catalogue.url", serve_catalog(&text)).start().await.unwrap();
+    let first = run_line_json(&app, &["price", "update"]).await;
     assert_eq!(changes(&first), [("claude-haiku-5-5", "new"), ("claude-opus-5", "new")], "each by its own name");
-    done(&app, &["price", "set", "claude-opus-5", "--input-usd-per-million", "2", "--output-usd-per-million", "9"])
-        .await;
+    run_line_json(
+        &app,
+        &["price", "set", "claude-opus-5", "--input-usd-per-million", "2", "--output-usd-per-million", "9"],
+    )
+    .await;
 
     *text.lock().unwrap() = catalogue("1e-06", "1.2e-06");
-    let second = done(&app, &["price", "update"]).await;
+    let second = run_line_json(&app, &["price", "update"]).await;
     assert_eq!(changes(&second), [("claude-haiku-5-5", "held"), ("claude-opus-5", "kept")]);
     let doctor = String::from_utf8(gateway(&app, &["doctor"]).await.stdout).unwrap();
     assert!(
@@ -132,7 +135,7 @@ async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
             && doctor.contains(r#"\"claude-haiku-5-5\" changed to $1.00 input and $0.50 output"#),
         "{doctor}"
     );
-    let accepted = done(&app, &["price", "update", "--accept"]).await;
+    let accepted = run_line_json(&app, &["price", "update", "--accept"]).await;
     assert_eq!(changes(&accepted), [("claude-haiku-5-5", "changed"), ("claude-opus-5", "kept")]);
     assert!(gateway(&app, &["doctor"]).await.status.success());
     *text.lock().unwrap() = "<html>".to_owned();

@@ -1,7 +1,7 @@
 //! Tests that a provider's own rate limits apply across all nodes. Requests that the provider would reject, or has
 //! rejected, wait in the gateway.
 
-use crate::rig::{GATEWAYD, report, sized, until};
+use crate::rig::{GATEWAYD, report, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -12,10 +12,10 @@ const CLIENTS: usize = 12;
 
 /// The duration of the load. Measurement starts after `WARM_UP`.
 const LOAD: Duration = Duration::from_secs(14);
-const WARM: Duration = Duration::from_secs(4);
+const WARM_UP: Duration = Duration::from_secs(4);
 
 /// Starts three nodes that share one provider API key.
-async fn three(script: Script, pool: fn(Pool) -> Pool) -> Cluster {
+async fn start_cluster(script: Script, pool: fn(Pool) -> Pool) -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", pool).script(script).start().await.unwrap()
 }
 
@@ -28,8 +28,8 @@ fn bounds() -> (f64, f64) {
     if std::env::var_os("PROVIDER_AIMS").is_some() { (0.95, 0.01) } else { (0.8, 0.1) }
 }
 
-fn hold(calls: &[Call], per_sec: f64) {
-    let (used, rejected) = share_of(calls, per_sec);
+fn assert_within_bounds(calls: &[Call], per_sec: f64) {
+    let (used, rejected) = used_and_rejected_shares(calls, per_sec);
     report(&format!("used {:.1} % of what the provider allows; {:.2} % rejected", used * 100.0, rejected * 100.0));
     let (used_min, refused_max) = bounds();
     assert!(used >= used_min && rejected < refused_max, "{used}, {rejected}");
@@ -49,23 +49,23 @@ async fn load(cluster: &Cluster, ask: impl Fn(usize) -> Json) -> Vec<Call> {
         }
     });
     futures_util::future::join_all(busy).await;
-    let warm = started + u64::try_from(WARM.as_micros()).unwrap();
+    let warm = started + u64::try_from(WARM_UP.as_micros()).unwrap();
     let until = started + u64::try_from(LOAD.as_micros()).unwrap();
     cluster.upstream.calls().into_iter().filter(|call| (warm..until).contains(&call.arrived_us)).collect()
 }
 
-fn share_of(calls: &[Call], per_sec: f64) -> (f64, f64) {
+fn used_and_rejected_shares(calls: &[Call], per_sec: f64) -> (f64, f64) {
     let served = calls.iter().filter(|call| call.status == 200).count() as f64;
     let rejected = calls.len() as f64 - served;
-    (served / (per_sec * (LOAD - WARM).as_secs_f64()), rejected / calls.len() as f64)
+    (served / (per_sec * (LOAD - WARM_UP).as_secs_f64()), rejected / calls.len() as f64)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
     let allowance = ProviderLimits { requests_per_min: 2_400, begins_with_s: 2, ..ProviderLimits::default() };
-    let cluster = three(Script::from(Reply::tokens(2)).with_limits(allowance), |pool| pool).await;
-    let calls = load(&cluster, |number| sized("m", &format!("hello {number}"), 50)).await;
-    hold(&calls, 40.0);
+    let cluster = start_cluster(Script::from(Reply::tokens(2)).with_limits(allowance), |pool| pool).await;
+    let calls = load(&cluster, |number| sized_body("m", &format!("hello {number}"), 50)).await;
+    assert_within_bounds(&calls, 40.0);
 }
 
 /// Nine tenths of an agent's input tokens are cache reads, which do not count toward Anthropic's rate limits.
@@ -80,17 +80,17 @@ async fn agent_turns_use_the_limit_of_a_provider_that_excludes_cache_reads() {
     };
     let usage = json!({ "prompt_tokens": each, "cache_read_input_tokens": 9 * each, "completion_tokens": 20 });
     let script = Script::from(Reply::tokens(20).usage(Usage::Raw(usage))).with_limits(allowance);
-    let cluster = three(script, |pool| pool.set("dialect", "anthropic")).await;
+    let cluster = start_cluster(script, |pool| pool.set("dialect", "anthropic")).await;
     let prompt = "word ".repeat(4_990);
     // Like an agent, the request specifies an output limit that it never reaches.
-    let calls = load(&cluster, |number| sized("m", &format!("{number} {prompt}"), 32_000)).await;
-    hold(&calls, 20.0);
+    let calls = load(&cluster, |number| sized_body("m", &format!("{number} {prompt}"), 32_000)).await;
+    assert_within_bounds(&calls, 20.0);
 }
 
 #[tokio::test]
 async fn a_provider_rejection_on_one_node_queues_requests_on_all_nodes() {
-    let cluster = three(Script::default().first(1, Reply::rate_limited(2)), |pool| pool).await;
-    let body = sized("m", "hello", 50);
+    let cluster = start_cluster(Script::default().first(1, Reply::rate_limited(2)), |pool| pool).await;
+    let body = sized_body("m", "hello", 50);
     let ask = |node: usize| cluster.clients[node].chat(&body);
     let first = ask(0);
     let others = async {
@@ -102,7 +102,7 @@ async fn a_provider_rejection_on_one_node_queues_requests_on_all_nodes() {
                 // On a stalled machine, the backoff can end before it is seen.
                 pool["provider_rests_ms"].is_u64() || cluster.upstream.stats().requests > 1
             };
-            until(has_learned).await;
+            wait_until(has_learned).await;
         }
         futures_util::future::join_all([1, 2, 1, 2].map(ask)).await
     };

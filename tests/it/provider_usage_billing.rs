@@ -1,8 +1,8 @@
 //! Tests billing against upstreams that report usage exactly as each provider documents it. The recorded cost must
 //! match a hand-calculated bill to the nano-dollar.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{PATIENCE, app, prompt_tokens, row_of, sized};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{TEST_TIMEOUT, app, prompt_tokens, sized_body, usage_row_for};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{Hook, Reply, TestApp, Usage};
@@ -34,11 +34,11 @@ async fn start() -> TestApp {
 struct Bill {
     model: &'static str,
     /// The non-streaming response.
-    whole: Value,
+    response: Value,
     /// The same response as a sequence of stream events.
     stream: Vec<Value>,
     /// The expected input tokens, output tokens and cost in nano-dollars.
-    booked: [u64; 3],
+    expected: [u64; 3],
     incomplete: Option<&'static str>,
 }
 
@@ -64,7 +64,7 @@ fn claude_bill(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>)
         json!({"type": "message_stop"}),
     ];
     let whole = message(json!([text]), json!("end_turn"), &usage);
-    Bill { model: "claude-sonnet-5-5", whole, stream, booked, incomplete }
+    Bill { model: "claude-sonnet-5-5", response: whole, stream, expected: booked, incomplete }
 }
 
 /// Builds a bill in the Chat Completions format. Source: developers.openai.com, prompt caching.
@@ -83,7 +83,7 @@ fn chat_bill(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'st
     ];
     let whole = json!({"id": "chatcmpl-1", "object": "chat.completion", "created": 1, "model": "gpt", "service_tier": tier,
         "choices": [{"index": 0, "message": {"role": "assistant", "content": "so"}, "finish_reason": "stop"}], "usage": usage});
-    Bill { model: "gpt-chat", whole, stream, booked, incomplete }
+    Bill { model: "gpt-chat", response: whole, stream, expected: booked, incomplete }
 }
 
 /// Builds a bill in the Responses format. Source: developers.openai.com, Responses API reference and file search.
@@ -107,7 +107,7 @@ fn responses_bill(items: &[Value], usage: Value, booked: [u64; 3], incomplete: O
     for (number, event) in stream.iter_mut().enumerate() {
         event["sequence_number"] = json!(number);
     }
-    Bill { model: "gpt-responses", whole, stream, booked, incomplete }
+    Bill { model: "gpt-responses", response: whole, stream, expected: booked, incomplete }
 }
 
 /// Builds a bill in the Gemini format. Source: ai.google.dev, URL context and grounding with Google Search.
@@ -124,7 +124,7 @@ fn gemini_bill(usage: Value, grounding: Value, booked: [u64; 3], incomplete: Opt
     let last = json!({"finishReason": "STOP", "groundingMetadata": grounding, "usageMetadata": usage});
     let begin = json!({"usageMetadata": {"promptTokenCount": usage["promptTokenCount"]}});
     let stream = vec![response("s", begin), response("o", last.clone())];
-    Bill { model: "gemini-3-flash", whole: response("so", last), stream, booked, incomplete }
+    Bill { model: "gemini-3-flash", response: response("so", last), stream, expected: booked, incomplete }
 }
 
 fn bills() -> Vec<Bill> {
@@ -166,7 +166,7 @@ fn bills() -> Vec<Bill> {
 
 /// Returns the path and body of two requests for `model`: one in the provider's native API format, and one for the
 /// OpenAI route.
-fn asks(model: &str, is_stream: bool) -> [(String, Value); 2] {
+fn request_variants(model: &str, is_stream: bool) -> [(String, Value); 2] {
     let messages = json!([{"role": "user", "content": "hi"}]);
     let chat = json!({"model": model, "max_tokens": 50, "stream": is_stream, "messages": messages});
     let native = match model {
@@ -184,7 +184,7 @@ fn asks(model: &str, is_stream: bool) -> [(String, Value); 2] {
     [native, ("/v1/chat/completions".to_owned(), chat)]
 }
 
-fn streamed(model: &str, events: &[Value]) -> Reply {
+fn stream_reply(model: &str, events: &[Value]) -> Reply {
     let named = |event: &Value| event["type"].as_str().map(|kind| format!("event: {kind}\n")).unwrap_or_default();
     let mut text: String = events.iter().map(|event| format!("{}data: {event}\n\n", named(event))).collect();
     if model == "gpt-chat" {
@@ -201,34 +201,34 @@ async fn each_providers_recorded_cost_matches_a_hand_computed_bill() {
     let mut incomplete = 0;
     for (number, bill) in bills().into_iter().enumerate() {
         for is_stream in [false, true] {
-            for (path, body) in asks(bill.model, is_stream) {
+            for (path, body) in request_variants(bill.model, is_stream) {
                 app.upstream.set(match is_stream {
-                    true => streamed(bill.model, &bill.stream),
-                    false => Reply::raw_body("application/json", &bill.whole.to_string()),
+                    true => stream_reply(bill.model, &bill.stream),
+                    false => Reply::raw_body("application/json", &bill.response.to_string()),
                 });
                 let reply = app.client.send(app.client.request(Method::POST, &path).json(&body)).await.unwrap();
                 let text = String::from_utf8_lossy(&reply.body);
                 assert_eq!(reply.status, 200, "{path}: {text}");
-                let row = row_of(&app.client, reply.header("x-request-id")).await;
+                let row = usage_row_for(&app.client, reply.header("x-request-id")).await;
                 let booked =
                     ["prompt_tokens", "completion_tokens", "cost_nano_usd"].map(|name| row[name].as_u64().unwrap());
                 calls += 1;
                 incomplete += u64::from(bill.incomplete.is_some());
-                if (booked, row["incomplete"].as_str()) != (bill.booked, bill.incomplete) || row["status"] != "ok" {
+                if (booked, row["incomplete"].as_str()) != (bill.expected, bill.incomplete) || row["status"] != "ok" {
                     problems.push(format!(
                         "{number} of {} by {path}, stream {is_stream}: {row}, not {:?} {:?}",
-                        bill.model, bill.booked, bill.incomplete
+                        bill.model, bill.expected, bill.incomplete
                     ));
                 }
             }
         }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
-    let sums = done(&app.gateway, &["usage", "export", "--by", "session", "--format", "json"]).await;
+    let sums = cli_json(&app.gateway, &["usage", "export", "--by", "session", "--format", "json"]).await;
     let sum = &sums["sums"][0];
     assert_eq!((&sum["of"], &sum["calls"], &sum["incomplete"]), (&json!(""), &json!(calls), &json!(incomplete)));
     let rows = gateway(&app.gateway, &["usage", "export"]).await;
-    let head = said(&rows).lines().next().unwrap().to_owned();
+    let head = output_text(&rows).lines().next().unwrap().to_owned();
     assert!(
         head.ends_with(",queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units"),
         "{head}"
@@ -249,12 +249,12 @@ async fn a_daily_report_uses_the_budget_day() {
         let key = app.client.create_key(&json!({"name": "daily", "tokens_per_day": 1_000})).await.unwrap();
         let before = day_at(hours);
         for client in [app.client.with_key(&key), app.client.clone()] {
-            let reply = client.chat(&sized("m", "x", 100)).await.unwrap();
-            row_of(&app.client, reply.header("x-request-id")).await;
+            let reply = client.chat(&sized_body("m", "x", 100)).await.unwrap();
+            usage_row_for(&app.client, reply.header("x-request-id")).await;
         }
         let report = async |more: &[&str]| {
             let sums =
-                done(&app.gateway, &[&["usage", "export", "--by", "day", "--format", "json"], more].concat()).await;
+                cli_json(&app.gateway, &[&["usage", "export", "--by", "day", "--format", "json"], more].concat()).await;
             let sums = sums["sums"].as_array().unwrap().iter();
             sums.map(|sum| (sum["of"].as_str().unwrap().to_owned(), sum["calls"].as_u64().unwrap())).collect::<Vec<_>>()
         };
@@ -284,13 +284,13 @@ async fn impossible_usage_is_charged_at_worst_case_flagged_and_reported_once_a_d
         (u64::MAX, json!([written, 100, written * 1_000, "implausible"])),
     ] {
         app.upstream.set(reply_reporting(reported));
-        let reply = app.client.chat(&sized("m", "x", 100)).await.unwrap();
-        let row = row_of(&app.client, reply.header("x-request-id")).await;
+        let reply = app.client.chat(&sized_body("m", "x", 100)).await.unwrap();
+        let row = usage_row_for(&app.client, reply.header("x-request-id")).await;
         let booked = ["completion_tokens", "charged_tokens", "cost_nano_usd", "incomplete"].map(|name| &row[name]);
         assert_eq!(json!(booked), expected, "{reported}");
     }
     // The webhook rejected the first delivery attempt.
-    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(2)).await.unwrap();
+    let calls = tokio::time::timeout(TEST_TIMEOUT, hook.wait_calls(2)).await.unwrap();
     let alerts: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     assert_eq!(alerts[0], alerts[1]);
     let alert = ["type", "name", "pool", "charged_tokens"].map(|name| &alerts[0][name]);

@@ -2,7 +2,7 @@
 //!
 //! The tests cover load balancing, which failures are retried and which never are, and timeouts.
 
-use crate::rig::{GATEWAYD, app, begin, idle, replies, row_of, usage_rows};
+use crate::rig::{GATEWAYD, app, join_replies, spawn_chat, usage_row_for, usage_rows, wait_until_idle};
 use serde_json::{Value as Json, json};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -20,12 +20,15 @@ pub(crate) fn target(name: &str, upstream: &Upstream, weight: i64) -> Value {
 }
 
 /// Configures a gateway whose model `m` has these targets, with limits that would reveal leaked capacity.
-fn app_of(targets: Vec<Value>) -> TestAppBuilder {
+fn app_with_targets(targets: Vec<Value>) -> TestAppBuilder {
     let limits = |pool: support::Pool| pool.concurrent(8).tokens_per_sec(100_000).rps(1_000);
     app().pool("m", move |pool| limits(pool).set("targets", targets))
 }
 
-pub(crate) async fn a_and_b(a: impl Into<support::Script>, b: impl Into<support::Script>) -> (Upstream, Upstream) {
+pub(crate) async fn start_two_upstreams(
+    a: impl Into<support::Script>,
+    b: impl Into<support::Script>,
+) -> (Upstream, Upstream) {
     let one = Upstream::start().await;
     let other = Upstream::start().await;
     one.set(a);
@@ -37,11 +40,11 @@ pub(crate) fn hello() -> Json {
     chat_body("m", "hello", 100)
 }
 
-pub(crate) fn provider(reply: &ChatReply) -> (u16, String) {
+pub(crate) fn status_and_provider(reply: &ChatReply) -> (u16, String) {
     (reply.status, reply.header("x-tokligence-provider").to_owned())
 }
 
-pub(crate) fn to(status: u16, provider: &str) -> (u16, String) {
+pub(crate) fn routed_to(status: u16, provider: &str) -> (u16, String) {
     (status, provider.to_owned())
 }
 
@@ -63,24 +66,24 @@ fn row(status: &str, http_status: u64, charged: u64, provider: &str) -> (String,
 
 #[tokio::test]
 async fn targets_share_the_requests_by_their_weights() {
-    let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
-    let app = app_of(vec![target("a", &a, 30), target("b", &b, 10)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::tokens(1), Reply::tokens(1)).await;
+    let app = app_with_targets(vec![target("a", &a, 30), target("b", &b, 10)]).start().await.unwrap();
     for _ in 0..40 {
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
     }
     assert_eq!((a.stats().requests, b.stats().requests), (30, 10));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_failure_before_the_first_byte_fails_over_and_each_attempt_is_recorded() {
-    let (a, b) = a_and_b(Reply::status(500), Reply::tokens(5).prompt_tokens(20)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::status(500), Reply::tokens(5).prompt_tokens(20)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     let reply = app.client.chat(&hello()).await.unwrap();
-    assert_eq!(provider(&reply), to(200, "b"));
+    assert_eq!(status_and_provider(&reply), routed_to(200, "b"));
     assert_eq!(rows(&app, 2).await, [row("failed", 500, 0, "a"), row("ok", 200, 25, "b")]);
     let id = reply.header("x-request-id");
-    assert_eq!(row_of(&app.client, &format!("{id}.1")).await["status"], "ok");
+    assert_eq!(usage_row_for(&app.client, &format!("{id}.1")).await["status"], "ok");
     let metrics = app.client.metrics().await.unwrap();
     let calls = |provider, outcome| {
         metrics.get("tokligence_upstream_calls_total", &[("provider", provider), ("outcome", outcome)])
@@ -89,13 +92,13 @@ async fn a_failure_before_the_first_byte_fails_over_and_each_attempt_is_recorded
     assert_eq!(metrics.get("tokligence_upstream_retries_total", &[("provider", "b")]), Some(1.0));
     assert_eq!(metrics.get("tokligence_requests_total", &[("outcome", "ok")]), Some(1.0));
     assert_eq!(metrics.sum("tokligence_requests_total", &[]), 1.0, "two calls, one request");
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target() {
-    let (a, b) = a_and_b(Reply::default(), Reply::tokens(3).prompt_tokens(20)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]);
+    let (a, b) = start_two_upstreams(Reply::default(), Reply::tokens(3).prompt_tokens(20)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]);
     let app = app.set("upstream.retry_budget_percent", 100).set("upstream.cancel_grace_ms", 10).start().await.unwrap();
     for (act, is_slow) in [
         (ReplyAction::ErrorAfter { chunks: 0 }, false),
@@ -122,7 +125,7 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
         let after = (a.stats().requests - before.0, b.stats().requests - before.1);
         let expected = if is_slow { (vec!["a", "b"], (1, 1)) } else { (vec!["b", "b"], (1, 2)) };
         assert_eq!((seen.iter().map(String::as_str).collect::<Vec<_>>(), after), expected, "{case}");
-        idle(&app.client).await;
+        wait_until_idle(&app.client).await;
     }
     // When no target is left, the client gets an HTTP error status that SDKs retry.
     for upstream in [&a, &b] {
@@ -130,13 +133,13 @@ async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target(
     }
     let reply = app.client.chat_stream(&hello()).await.unwrap();
     assert_eq!(reply.status, 500);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn failures_before_the_first_byte_fail_over_but_rejections_do_not() {
-    let (a, b) = a_and_b(Reply::default(), Reply::tokens(1)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]);
+    let (a, b) = start_two_upstreams(Reply::default(), Reply::tokens(1)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]);
     // The retry budget covers all of these cases, because each request to the pool earns a whole retry.
     let app = app.set("upstream.first_byte_timeout_ms", 150).set("upstream.cancel_grace_ms", 10);
     let app = app.set("upstream.retry_budget_percent", 100).start().await.unwrap();
@@ -152,24 +155,27 @@ async fn failures_before_the_first_byte_fail_over_but_rejections_do_not() {
         let before_b = b.stats().requests;
         // Whichever target is next in turn, one of two requests hits the failure.
         for _ in 0..2 {
-            assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"), "{case}");
+            assert_eq!(status_and_provider(&app.client.chat(&hello()).await.unwrap()), routed_to(200, "b"), "{case}");
         }
         assert_eq!((a.stats().requests - before_a, b.stats().requests - before_b), (1, 2), "{case}");
-        idle(&app.client).await;
+        wait_until_idle(&app.client).await;
     }
     for status in [400, 403, 404, 413, 422] {
         a.set(Reply::status(status));
         let mut seen = Vec::new();
         for _ in 0..2 {
-            seen.push(provider(&app.client.chat(&hello()).await.unwrap()));
+            seen.push(status_and_provider(&app.client.chat(&hello()).await.unwrap()));
         }
         seen.sort();
-        assert_eq!(seen, [to(200, "b"), to(status, "a")]);
+        assert_eq!(seen, [routed_to(200, "b"), routed_to(status, "a")]);
     }
     a.set(Reply::status(500).header("x-should-retry", "false"));
     let seen = [app.client.chat(&hello()).await.unwrap(), app.client.chat(&hello()).await.unwrap()];
-    assert!(seen.iter().any(|reply| provider(reply) == to(500, "a")), "the upstream asked for no retry");
-    idle(&app.client).await;
+    assert!(
+        seen.iter().any(|reply| status_and_provider(reply) == routed_to(500, "a")),
+        "the upstream asked for no retry"
+    );
+    wait_until_idle(&app.client).await;
 }
 
 fn closed() -> Reply {
@@ -182,30 +188,30 @@ fn garbage() -> Reply {
 
 #[tokio::test]
 async fn a_stream_is_not_retried_after_its_first_token_but_a_buffered_response_is() {
-    let (a, b) = a_and_b(Reply::cut_after(2), Reply::tokens(1)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::cut_after(2), Reply::tokens(1)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     let stream = app.client.chat_stream(&hello()).await.unwrap();
     assert_eq!((stream.status, stream.header("x-tokligence-provider")), (200, "a"));
     assert_eq!(stream.error().unwrap()["code"], "upstream_broken");
     a.set(Reply::cut_after(0));
     let replies = [app.client.chat(&hello()).await.unwrap(), app.client.chat(&hello()).await.unwrap()];
-    let seen: Vec<_> = replies.iter().map(provider).collect();
-    assert_eq!(seen, [to(200, "b"), to(200, "b")], "no client received part of the interrupted response");
+    let seen: Vec<_> = replies.iter().map(status_and_provider).collect();
+    assert_eq!(seen, [routed_to(200, "b"), routed_to(200, "b")], "no client received part of the interrupted response");
     assert_eq!((a.stats().requests, b.stats().requests), (2, 2));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn the_last_failure_is_returned_with_the_providers_retry_after() {
-    let (a, b) = a_and_b(Reply::status(503), Reply::rate_limited(7)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::status(503), Reply::rate_limited(7)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     // With a longer timeout, the request would wait in the gateway until the provider accepts it.
     let reply = app.client.chat_with(&hello(), &[("x-tokligence-timeout-ms", "3000")]).await.unwrap();
-    assert_eq!((provider(&reply), reply.header("retry-after")), (to(429, "b"), "7"));
+    assert_eq!((status_and_provider(&reply), reply.header("retry-after")), (routed_to(429, "b"), "7"));
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.get("tokligence_requests_total", &[("outcome", "refused")]), Some(1.0));
     assert_eq!(metrics.sum("tokligence_requests_total", &[]), 1.0);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -221,25 +227,25 @@ async fn the_same_target_is_retried_only_when_configured() {
     let app = app.start().await.unwrap();
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
     assert_eq!((app.upstream.stats().requests, app.upstream.stats().peak_in_flight), (3, 1));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn retries_stay_within_their_budget() {
-    let (a, b) = a_and_b(Reply::status(500), Reply::status(500)).await;
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::status(500), Reply::status(500)).await;
+    let app = app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     for _ in 0..100 {
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, 500);
     }
     let calls = a.stats().requests + b.stats().requests;
     // The retry budget has ten saved retries, plus one for every five requests.
     assert!((128..=130).contains(&calls), "{calls} calls of 100 requests");
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_model_falls_back_in_order_across_providers_and_dialects() {
-    let (down, claude) = a_and_b(Reply::status(503), Reply::tokens(3).prompt_tokens(9)).await;
+    let (down, claude) = start_two_upstreams(Reply::status(503), Reply::tokens(3).prompt_tokens(9)).await;
     let down_url = down.base_url();
     let claude_url = claude.base_url();
     let app = app()
@@ -255,7 +261,7 @@ async fn a_model_falls_back_in_order_across_providers_and_dialects() {
         let mut body = chat_body("gpt", "hello", 100);
         body["stream"] = json!(stream);
         let reply = app.client.chat(&body).await.unwrap();
-        assert_eq!(provider(&reply), to(200, "claude"), "{:?}", reply.body);
+        assert_eq!(status_and_provider(&reply), routed_to(200, "claude"), "{:?}", reply.body);
     }
     assert!(claude.calls().iter().all(|call| call.path.ends_with("/messages")));
     assert_eq!((down.stats().requests, claude.stats().requests, app.upstream.stats().requests), (2, 2, 0));
@@ -264,7 +270,7 @@ async fn a_model_falls_back_in_order_across_providers_and_dialects() {
     let failed = row("failed", 503, 0, "gpt");
     let answered = row("ok", 200, 12, "claude");
     assert_eq!(seen, [failed.clone(), failed, answered.clone(), answered]);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -273,9 +279,10 @@ async fn an_upstream_at_its_limit_is_skipped_before_it_returns_429() {
         .header("x-ratelimit-limit-requests", "10")
         .header("x-ratelimit-remaining-requests", "0")
         .header("x-ratelimit-reset-requests", "5m0s");
-    let (a, b) = a_and_b(spent, Reply::tokens(1)).await;
+    let (a, b) = start_two_upstreams(spent, Reply::tokens(1)).await;
     let alone = a.base_url();
-    let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).pool("alone", move |p| p.set("base_url", alone));
+    let app =
+        app_with_targets(vec![target("a", &a, 1), target("b", &b, 1)]).pool("alone", move |p| p.set("base_url", alone));
     let app = app.start().await.unwrap();
     for _ in 0..6 {
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
@@ -290,7 +297,7 @@ async fn an_upstream_at_its_limit_is_skipped_before_it_returns_429() {
     let seconds: u64 = reply.header("retry-after").parse().unwrap();
     assert!((1..=30).contains(&seconds), "{seconds}");
     assert_eq!(a.stats().requests, 2);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -333,11 +340,11 @@ async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
     let endless = app.client.chat_stream(&chat_body("brief", "x", 90)).await.unwrap();
     assert_eq!((endless.status, &endless.error().unwrap()["code"]), (200, &json!("upstream_timeout")));
     assert!(Duration::from_micros(endless.ended_us - endless.sent_us) >= Duration::from_millis(400));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 /// Builds a target with its own concurrency limit of `max_concurrent`, in addition to its pool's limit.
-fn narrow(name: &str, upstream: &Upstream, max_concurrent: i64) -> Value {
+fn limited_target(name: &str, upstream: &Upstream, max_concurrent: i64) -> Value {
     let Value::Table(mut table) = target(name, upstream, 1) else { panic!("a target is a table") };
     table.insert("max_concurrent".into(), max_concurrent.into());
     Value::Table(table)
@@ -345,27 +352,27 @@ fn narrow(name: &str, upstream: &Upstream, max_concurrent: i64) -> Value {
 
 #[tokio::test]
 async fn a_target_has_its_own_limits_and_overflow_goes_to_other_targets() {
-    let (a, b) = a_and_b(Reply::tokens(1).held(), Reply::tokens(1).held()).await;
-    let app = app_of(vec![narrow("a", &a, 2), narrow("b", &b, 3)]).start().await.unwrap();
+    let (a, b) = start_two_upstreams(Reply::tokens(1).held(), Reply::tokens(1).held()).await;
+    let app = app_with_targets(vec![limited_target("a", &a, 2), limited_target("b", &b, 3)]).start().await.unwrap();
     let headers = [("x-tokligence-timeout-ms", "15000".to_owned())];
-    let pending: Vec<_> = (0..10).map(|_| begin(&app.client, hello(), &headers)).collect();
+    let pending: Vec<_> = (0..10).map(|_| spawn_chat(&app.client, hello(), &headers)).collect();
     a.wait_until("both of a", |stats| stats.in_flight == 2).await;
     b.wait_until("all of b", |stats| stats.in_flight == 3).await;
     a.open();
     b.open();
-    for reply in replies(pending).await {
+    for reply in join_replies(pending).await {
         assert_eq!(reply.status, 200, "{:?}", reply.body);
     }
     let a = a.stats();
     let b = b.stats();
     assert_eq!((a.peak_in_flight, b.peak_in_flight, a.requests + b.requests), (2, 3, 10));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert_eq!(usage_rows(&app.client, 10).await.len(), 10);
 }
 
 #[tokio::test]
 async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
-    let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
+    let (a, b) = start_two_upstreams(Reply::tokens(1), Reply::tokens(1)).await;
     let Value::Table(mut limited) = target("a", &a, 1) else { panic!("a target is a table") };
     limited.extend([("max_rpm".to_owned(), Value::from(60)), ("burst_requests".to_owned(), Value::from(10))]);
     let targets = vec![Value::Table(limited), target("b", &b, 1)];
@@ -373,8 +380,8 @@ async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
     let cluster = cluster.start().await.unwrap();
     let started = clock::boot_us();
     for _ in 0..20 {
-        let pending: Vec<_> = cluster.clients.iter().map(|client| begin(client, hello(), &[])).collect();
-        for reply in replies(pending).await {
+        let pending: Vec<_> = cluster.clients.iter().map(|client| spawn_chat(client, hello(), &[])).collect();
+        for reply in join_replies(pending).await {
             assert_eq!(reply.status, 200, "{:?}", reply.body);
         }
     }
@@ -386,7 +393,7 @@ async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
 }
 
 /// Returns the ALPN protocols that the next client offers in its TLS handshake.
-fn offered(listener: &std::net::TcpListener) -> Vec<String> {
+fn offered_protocols(listener: &std::net::TcpListener) -> Vec<String> {
     let (mut stream, _) = listener.accept().unwrap();
     let mut greeting = rustls::server::Acceptor::default();
     loop {
@@ -404,7 +411,7 @@ async fn an_upstream_behind_tls_may_choose_http_2() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}/v1", listener.local_addr().unwrap());
     let app = app().pool("m", move |pool| pool.set("base_url", url)).start().await.unwrap();
-    let greeting = tokio::task::spawn_blocking(move || offered(&listener));
+    let greeting = tokio::task::spawn_blocking(move || offered_protocols(&listener));
     // The listener closes the connection after the client hello.
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 502);
     assert_eq!(greeting.await.unwrap(), ["h2", "http/1.1"]);

@@ -1,6 +1,6 @@
 //! Quota decisions on a node whose copy of the ledger lags behind the leader's, as it does during a change of leader.
 
-use crate::rig::{GATEWAYD, begin, sized};
+use crate::rig::{GATEWAYD, sized_body, spawn_chat};
 use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
@@ -20,17 +20,17 @@ async fn a_lagging_follower_does_not_reject_a_request_that_the_leader_has_quota_
         assert_eq!(status, 200, "{body}");
     };
     adjust(follower, 1_000).await;
-    assert_eq!(client(follower).chat(&sized("m", "exhausted", 100)).await.unwrap().status, 429);
+    assert_eq!(client(follower).chat(&sized_body("m", "exhausted", 100)).await.unwrap().status, 429);
 
     // The follower can call the leader, but receives no log entries. It misses that 150 tokens become available.
     cluster.isolate(follower, true);
     cluster.mute(follower, false);
     adjust(leader, -150).await;
-    let first = begin(&client(leader), sized("m", "first", 100), &[]);
+    let first = spawn_chat(&client(leader), sized_body("m", "first", 100), &[]);
     cluster.upstream.wait_in_flight(1).await;
 
     // The first request reserves 100 tokens and will use 10, so the second has to wait for it.
-    let second = begin(&client(follower), sized("m", "second", 100), &[]);
+    let second = spawn_chat(&client(follower), sized_body("m", "second", 100), &[]);
     // No metric shows requests that wait for reserved quota. A request that arrives later has the same result.
     tokio::time::sleep(Duration::from_millis(300)).await;
     cluster.isolate(follower, false);

@@ -1,8 +1,8 @@
 //! Tests quotas and budgets: setting, showing and adjusting them with the CLI, windows, webhook alerts, and prices from
 //! the database.
 
-use crate::rig::{GATEWAYD, PATIENCE, app, client_with, prompt_tokens, sized, until};
-use crate::user_management::done;
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, client_with, prompt_tokens, sized_body, wait_until};
+use crate::user_management::run_line_json;
 use serde_json::{Value, json};
 use support::{ClusterBuilder, Hook, PostgresServer, Reply};
 
@@ -12,7 +12,7 @@ const SECRET: &str = "whsec_0123456789";
 async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
-    let key = done(&app, &["key", "create", "--name", "app", "--tokens-per-day", "1000"]).await;
+    let key = run_line_json(&app, &["key", "create", "--name", "app", "--tokens-per-day", "1000"]).await;
     let client = app.client.with_key(key["key"].as_str().unwrap());
     let set = [
         "quota",
@@ -25,10 +25,10 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
         "--soft",
         "budget-usd-per-day",
     ];
-    done(&app, &set).await;
-    assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+    run_line_json(&app, &set).await;
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     let used = async || -> Vec<Value> {
-        let shown = done(&app, &["quota", "show", "key:app"]).await;
+        let shown = run_line_json(&app, &["quota", "show", "key:app"]).await;
         shown["quotas"]
             .as_array()
             .unwrap()
@@ -38,18 +38,18 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     };
     let expected =
         json!([["tokens_per_day", 100, 900], ["tokens_per_month", 100, 150], ["budget_day_nano_usd", 0, 500_000_000]]);
-    crate::rig::until(async || json!(used().await) == expected).await;
+    crate::rig::wait_until(async || json!(used().await) == expected).await;
     // The monthly quota is now the tightest. It admits 200 more tokens once its usage is reduced by 50.
-    let rejected = client.chat(&sized("m", "x", 200)).await.unwrap();
+    let rejected = client.chat(&sized_body("m", "x", 200)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
-    done(&app, &["quota", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
-    assert_eq!(client.chat(&sized("m", "x", 200)).await.unwrap().status, 200);
+    run_line_json(&app, &["quota", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
+    assert_eq!(client.chat(&sized_body("m", "x", 200)).await.unwrap().status, 200);
     let audit = app.client.admin(reqwest::Method::GET, "/audit", None).await.unwrap().1;
     assert_eq!(
         (&audit["events"][0]["action"], &audit["events"][0]["detail"]["delta"]),
         (&json!("quota.adjust"), &json!(-50))
     );
-    let all = done(&app, &["quota", "show"]).await;
+    let all = run_line_json(&app, &["quota", "show"]).await;
     assert_eq!(all.as_array().unwrap().len(), 1, "{all}");
 }
 
@@ -60,7 +60,7 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
         json!({ "name": "prepaid", "requests_total": 7, "tokens_per_week": 9_000_000, "time_zone": "Asia/Tokyo" });
     let key = cluster.clients[0].create_key(&limits).await.unwrap();
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
-    let body = sized("m", "x", 100);
+    let body = sized_body("m", "x", 100);
     let all = (0..18).map(|number| clients[number % 3].chat(&body));
     let all = futures_util::future::join_all(all).await.into_iter().map(Result::unwrap);
     let (served, rejected): (Vec<_>, Vec<_>) = all.partition(|reply| reply.status == 200);
@@ -73,14 +73,14 @@ async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised
     );
 
     let set = ["quota", "set", "key:prepaid", "--requests-total", "8"];
-    let shown = crate::command::done(&cluster.nodes[1], &set).await;
+    let shown = crate::command::cli_json(&cluster.nodes[1], &set).await;
     let quota = |name: &str| shown["quotas"].as_array().unwrap().iter().find(|quota| quota["quota"] == name).unwrap();
     assert_eq!((&quota("requests_total")["left"], &quota("requests_total")["resets_at"]), (&json!(1), &Value::Null));
     // Monday starts in Tokyo at 15:00 UTC.
     assert!(quota("tokens_per_week")["resets_at"].as_str().unwrap().contains("T15:00:00"), "{shown}");
-    until(async || clients[2].chat(&sized("m", "x", 100)).await.unwrap().status == 200).await;
-    assert_eq!(clients[0].chat(&sized("m", "x", 100)).await.unwrap().status, 429);
-    until(async || {
+    wait_until(async || clients[2].chat(&sized_body("m", "x", 100)).await.unwrap().status == 200).await;
+    assert_eq!(clients[0].chat(&sized_body("m", "x", 100)).await.unwrap().status, 429);
+    wait_until(async || {
         cluster.clients[0].admin(reqwest::Method::GET, "/usage/verify", None).await.unwrap().1["agree"] == true
     })
     .await;
@@ -107,10 +107,10 @@ async fn the_database_shows_what_a_key_has_used_today() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.set("identity.database_url", server.create("gateway").unwrap()).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "app", "tokens_per_day": 1_000 })).await;
-    assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     let row = "SELECT current_usage, to_timestamp(reset_at / 1e6) - now() BETWEEN '0 s' AND '1 day' FROM token_metadata \
                JOIN api_keys ON key_hash = token_hash WHERE name = 'app'";
-    until(async || server.sql("gateway", row).unwrap() == "100|t").await;
+    wait_until(async || server.sql("gateway", row).unwrap() == "100|t").await;
 }
 
 #[tokio::test]
@@ -122,9 +122,9 @@ async fn a_signed_webhook_is_sent_once_per_level_and_retried_until_delivered() {
     let daily = json!({ "name": "daily", "tokens_per_day": 1_000 });
     let client = app.client.with_key(&app.client.create_key(&daily).await.unwrap());
     for _ in 0..10 {
-        assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+        assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     }
-    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(5)).await.unwrap();
+    let calls = tokio::time::timeout(TEST_TIMEOUT, hook.wait_calls(5)).await.unwrap();
     let alerts: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     let percents: Vec<_> = alerts.iter().map(|alert| alert["percent"].as_u64().unwrap()).collect();
     // The webhook rejected the first alert twice.
@@ -140,7 +140,7 @@ async fn a_signed_webhook_is_sent_once_per_level_and_retried_until_delivered() {
         assert_eq!(code, openssl_hmac(&signed), "{header}");
     }
     // One more request crosses no further alert threshold.
-    assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 429);
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 429);
     let log = app.gateway.log();
     assert!(log.contains("quota usage reached an alert threshold") && log.contains("the webhook did not accept alert"));
     assert!(!log.contains(SECRET) && !log.contains("hidden-part-of-the-address"));
@@ -154,11 +154,11 @@ async fn a_rejecting_quota_is_reported_as_exhausted_despite_a_small_remainder() 
     let app = app.set("quotas.alert_url", hook.url()).start().await.unwrap();
     let key = json!({ "name": "daily", "tokens_per_day": 1_000 });
     let client = app.client.with_key(&app.client.create_key(&key).await.unwrap());
-    assert_eq!(client.chat(&sized("m", "x", 700)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 700)).await.unwrap().status, 200);
     for _ in 0..3 {
-        assert_eq!(client.chat(&sized("m", "x", 700)).await.unwrap().status, 429);
+        assert_eq!(client.chat(&sized_body("m", "x", 700)).await.unwrap().status, 429);
     }
-    let calls = tokio::time::timeout(PATIENCE, hook.wait_calls(1)).await.unwrap();
+    let calls = tokio::time::timeout(TEST_TIMEOUT, hook.wait_calls(1)).await.unwrap();
     let alert: Value = serde_json::from_slice(&calls[0].body).unwrap();
     assert_eq!((&alert["percent"], &alert["used"], &alert["limit"]), (&json!(100), &json!(700), &json!(1_000)));
     // Check that no second alert follows.
@@ -183,17 +183,17 @@ async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
     let mut app = app.start().await.unwrap();
     // A million tokens cost $200,000, so 100 tokens cost $20.
     let price = ["price", "set", "m", "--input-usd-per-million", "200000", "--output-usd-per-million", "200000"];
-    done(&app, &price).await;
-    let key = done(&app, &["key", "create", "--name", "rich", "--budget-usd", "60"]).await;
+    run_line_json(&app, &price).await;
+    let key = run_line_json(&app, &["key", "create", "--name", "rich", "--budget-usd", "60"]).await;
     let key = key["key"].as_str().unwrap().to_owned();
     for _ in 0..2 {
-        assert_eq!(app.client.with_key(&key).chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+        assert_eq!(app.client.with_key(&key).chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
         app.restart().await.unwrap();
     }
-    assert_eq!(app.client.with_key(&key).chat(&sized("m", "x", 100)).await.unwrap().status, 200);
-    let rejected = app.client.with_key(&key).chat(&sized("m", "x", 20)).await.unwrap();
+    assert_eq!(app.client.with_key(&key).chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
+    let rejected = app.client.with_key(&key).chat(&sized_body("m", "x", 20)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "insufficient_quota"));
-    let listed = done(&app, &["price", "list"]).await;
+    let listed = run_line_json(&app, &["price", "list"]).await;
     assert_eq!((&listed[0]["model"], &listed[0]["source"]), (&json!("m"), &json!("database")));
 }
 
@@ -203,29 +203,29 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     let app = app.set("prices.m.output_nano_usd_per_1k", 1_000_000_000).start().await.unwrap();
     // A request costs a few cents, so a budget of $0.10 is soon exhausted.
     let client = client_with(&app, json!({ "name": "app", "budget_nano_usd": 100_000_000 })).await;
-    let ask = async || client.chat(&sized("m", "x", 60)).await.unwrap().status;
-    until(async || ask().await == 429).await;
+    let ask = async || client.chat(&sized_body("m", "x", 60)).await.unwrap().status;
+    wait_until(async || ask().await == 429).await;
     let soon = |seconds: u64| store::format::rfc3339(base::clock::wall_us() + seconds * 1_000_000);
     let give = async |amount: &str, until: &str| {
-        done(&app, &["quota", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
+        run_line_json(&app, &["quota", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
     };
     let given = give("50", &soon(4)).await;
     let quota = &given["quotas"][0];
     let extra = 50_000_000_000_u64;
     assert_eq!((&quota["limit"], &quota["extra"]["amount"]), (&json!(extra + 100_000_000), &json!(extra)), "{given}");
-    until(async || ask().await == 200).await;
-    let export = crate::command::said(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
+    wait_until(async || ask().await == 200).await;
+    let export = crate::command::output_text(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
     assert!(export.contains("budget_nano_usd = 100000000\n"), "temporary budgets are not exported: {export}");
-    let limit = async || done(&app, &["quota", "show", "key:app"]).await["quotas"][0]["limit"].clone();
-    until(async || limit().await == 100_000_000).await;
-    until(async || ask().await == 429).await;
+    let limit = async || run_line_json(&app, &["quota", "show", "key:app"]).await["quotas"][0]["limit"].clone();
+    wait_until(async || limit().await == 100_000_000).await;
+    wait_until(async || ask().await == 429).await;
     // A limit that was set while the extra budget was active is kept.
     give("50", &soon(2)).await;
-    done(&app, &["quota", "set", "key:app", "--budget-usd", "7"]).await;
+    run_line_json(&app, &["quota", "set", "key:app", "--budget-usd", "7"]).await;
     // Let the extra budget expire, to check that the limit does not change.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!(limit().await, 7_000_000_000_u64);
-    let rejected = crate::command::said(
+    let rejected = crate::command::output_text(
         &crate::command::gateway(
             &app.gateway,
             &["quota", "extra", "key:app", "--extra-usd", "5", "--until", "someday"],

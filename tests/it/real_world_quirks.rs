@@ -1,8 +1,8 @@
 //! Tests real-world behavior of providers and clients: errors in a 200 response, accounts without credit, login proxies
 //! in front of the gateway, and requests from browser pages.
 
-use crate::providers::{a_and_b, hello, provider, target, to};
-use crate::rig::{app, idle, usage_rows};
+use crate::providers::{hello, routed_to, start_two_upstreams, status_and_provider, target};
+use crate::rig::{app, usage_rows, wait_until_idle};
 use reqwest::Method;
 use serde_json::json;
 use support::upstream::ReplyAction;
@@ -14,7 +14,8 @@ const FAILED: &str = r#"{"error": {"message": "the engine has melted", "code": 5
 
 #[tokio::test]
 async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() {
-    let (a, b) = a_and_b(Reply::raw_body("application/json", FAILED), Reply::tokens(3).prompt_tokens(7)).await;
+    let (a, b) =
+        start_two_upstreams(Reply::raw_body("application/json", FAILED), Reply::tokens(3).prompt_tokens(7)).await;
     let targets = vec![target("a", &a, 1), target("b", &b, 1)];
     let [alone, behind] = [a.base_url(), a.base_url()];
     let app = app()
@@ -25,13 +26,13 @@ async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() 
     for model in ["m", "m", "behind"] {
         let mut body = hello();
         body["model"] = model.into();
-        assert_eq!(provider(&app.client.chat(&body).await.unwrap()), to(200, "b"), "{model}");
+        assert_eq!(status_and_provider(&app.client.chat(&body).await.unwrap()), routed_to(200, "b"), "{model}");
     }
     let body = json!({"model": "alone", "max_tokens": 500, "messages": [{"role": "user", "content": "hello"}]});
     let reply = app.client.send(app.client.request(Method::POST, "/v1/messages").json(&body)).await.unwrap();
     assert_eq!(reply.status, 502);
     assert_eq!(reply.json()["error"]["message"], "the engine has melted");
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     let rows = usage_rows(&app.client, 6).await;
     let charged: Vec<u64> = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).collect();
     assert_eq!(charged.iter().filter(|&&tokens| tokens == 10).count(), 3, "{charged:?}");
@@ -43,7 +44,7 @@ async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_imme
     let error_body = r#"{"error": {"message": "You exceeded your current quota.", "type": "insufficient_quota", "code": "insufficient_quota"}}"#;
     let spent =
         || Reply { act: ReplyAction::Status { status: 429, body: Some(error_body.to_owned()) }, ..Reply::default() };
-    let (a, b) = a_and_b(spent(), Reply::tokens(1)).await;
+    let (a, b) = start_two_upstreams(spent(), Reply::tokens(1)).await;
     let targets = vec![target("a", &a, 1), target("b", &b, 1)];
     let alone = Upstream::start().await;
     alone.set(spent());
@@ -52,7 +53,7 @@ async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_imme
         app().pool("m", move |pool| pool.set("targets", targets)).pool("alone", move |pool| pool.set("base_url", url));
     let app = app.start().await.unwrap();
     for _ in 0..6 {
-        assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"));
+        assert_eq!(status_and_provider(&app.client.chat(&hello()).await.unwrap()), routed_to(200, "b"));
     }
     assert_eq!(a.stats().requests, 1);
     let mut body = hello();
@@ -63,12 +64,12 @@ async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_imme
         assert_eq!(reply.header("x-should-retry"), "false");
     }
     assert_eq!(alone.stats().requests, 1);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_provider_sees_no_user_identity_and_a_relay_sees_what_it_needs() {
-    let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
+    let (a, b) = start_two_upstreams(Reply::tokens(1), Reply::tokens(1)).await;
     let [one, other] = [a.base_url(), b.base_url()];
     let app = app().pool("m", move |pool| pool.set("base_url", one)).pool("relay", move |pool| {
         pool.set("base_url", other).set("client_headers", vec![Value::from("X-Title"), "Helicone-*".into()])

@@ -1,6 +1,6 @@
 //! Secrets in URLs and in provider errors are never displayed, and each credential reaches only its own service.
 
-use crate::command::{done, gateway, said};
+use crate::command::{cli_json, gateway, output_text};
 use crate::rig::app;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -51,12 +51,12 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
         &["target", "add", "two", "east", "--url", &secret_url(&app, "east"), "--untested"],
         &["firewall", "set", "outside", "disabled", "--guardrail", &secret_url(&app, "guardrail")],
     ] {
-        shown += &done(node, args).await.to_string();
+        shown += &cli_json(node, args).await.to_string();
     }
     for invalid in [format!("https://ann:{SECRET}/x@a.example/v1"), format!("a.example/v1?key={SECRET}")] {
         let rejected = gateway(node, &["model", "add", "bad", "--url", &invalid, "--untested"]).await;
-        assert!(said(&rejected).contains("a.example/v1"), "{}", said(&rejected));
-        shown += &said(&rejected);
+        assert!(output_text(&rejected).contains("a.example/v1"), "{}", output_text(&rejected));
+        shown += &output_text(&rejected);
     }
     assert!(!postgres.dump("gateway").unwrap().contains(SECRET));
     let old_row = format!(
@@ -77,9 +77,9 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
         shown += &get(&app, path).await.to_string();
     }
     for args in [&["doctor"][..], &["telemetry", "show"], &["marketplace", "status"], &["model", "test", "in-file"]] {
-        shown += &said(&gateway(node, &[args, &["--output", "json"]].concat()).await);
+        shown += &output_text(&gateway(node, &[args, &["--output", "json"]].concat()).await);
     }
-    let export = said(&gateway(node, &["config", "export"]).await);
+    let export = output_text(&gateway(node, &["config", "export"]).await);
     assert!(shown.contains("http://old/v1?key=***"), "{shown}");
     assert!(export.contains("/v1?code=***&api-version=2"), "{export}");
     for text in [&shown, &export, &node.log()] {
@@ -90,31 +90,39 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
     let path = node.data_dir().with_extension("export");
     let file = path.to_str().unwrap();
     std::fs::write(&path, export.replace("[provider.local.one]\n", "[provider.local.one]\nmax_rpm = 600\n")).unwrap();
-    let applied = done(node, &["config", "apply", file]).await;
+    let applied = cli_json(node, &["config", "apply", file]).await;
     assert_eq!((applied["changes"].as_array().unwrap().len(), &applied["missing_keys"]), (1, &json!([])), "{applied}");
     let config = get(&app, "/config").await;
     let (status, sent_back) = app.client.admin(Method::PUT, "/config", Some(&config)).await.unwrap();
     assert_eq!((status, &sent_back["changes"]), (200, &json!([])), "{sent_back}");
     let displayed = get(&app, "/models/one").await["set"]["base_url"].as_str().unwrap().to_owned();
-    done(node, &["model", "set", "one", "--url", &displayed]).await;
+    cli_json(node, &["model", "set", "one", "--url", &displayed]).await;
     assert!(upstream_path(&app, "one").await.ends_with("?code=hunter2-one&api-version=2"));
     assert_eq!(app.upstream.calls().last().unwrap().header("api-key"), Some("sk-hunter2-key"));
     let elsewhere = format!("{}?code=***", other_host.url());
     let moved = gateway(node, &["model", "set", "one", "--untested", "--url", &elsewhere]).await;
-    assert!(said(&moved).contains("is missing the value of the query parameter `code`"), "{}", said(&moved));
+    assert!(
+        output_text(&moved).contains("is missing the value of the query parameter `code`"),
+        "{}",
+        output_text(&moved)
+    );
 
     // A cluster without these models names every secret that it lacks.
     for model in ["one", "two"] {
-        done(node, &["model", "remove", model, "--yes"]).await;
+        cli_json(node, &["model", "remove", model, "--yes"]).await;
     }
     let rejected = gateway(node, &["config", "apply", file]).await;
     assert!(!rejected.status.success());
     for owner in ["model \"one\"", "target \"east\" of model \"two\""] {
         let missing = "is missing the user name and password and the value of the query parameter `code`";
-        assert!(said(&rejected).contains(&format!("`base_url` of {owner} {missing}")), "{}", said(&rejected));
+        assert!(
+            output_text(&rejected).contains(&format!("`base_url` of {owner} {missing}")),
+            "{}",
+            output_text(&rejected)
+        );
     }
     std::fs::write(&path, export.replace("***@", "").replace("code=***", "code=replaced")).unwrap();
-    let applied = said(&gateway(node, &["config", "apply", file]).await);
+    let applied = output_text(&gateway(node, &["config", "apply", file]).await);
     assert!(applied.contains("omitted the provider API key for \"one\","), "{applied}");
     assert!(upstream_path(&app, "one").await.contains("code=replaced"));
 }
@@ -134,13 +142,13 @@ async fn model_tests_are_audited_and_provider_errors_contain_no_secrets() {
     // Some providers report errors with status 200, and JSON can escape any character.
     for status in [401, 200] {
         respond(status, r"bad key sk-hunter2/key or sk-hunter2\u002fkey");
-        let tested = said(&gateway(node, &["model", "test", "m"]).await);
+        let tested = output_text(&gateway(node, &["model", "test", "m"]).await);
         assert!(tested.contains("bad key *** or ***") && !tested.contains(SECRET), "{tested}");
     }
     respond(400, r"bad key sk-hunter2\/key for ?code=hunter2-query");
-    let rejected = said(&gateway(node, &add).await);
+    let rejected = output_text(&gateway(node, &add).await);
     assert!(rejected.contains("bad key *** for ?code=***"), "{rejected}");
-    done(node, &[&add[..], &["--untested"]].concat()).await;
+    cli_json(node, &[&add[..], &["--untested"]].concat()).await;
     let reply = app.client.chat(&chat_body("new", "x", 5)).await.unwrap();
     assert_eq!(reply.json()["error"]["message"], "bad key *** for ?code=***");
 

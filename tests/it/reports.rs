@@ -1,8 +1,8 @@
 //! Tests finance reports: grouped by several dimensions, filtered by month or team, exported as a file, and shown in
 //! the console.
 
-use crate::command::{gateway, said};
-use crate::rig::{app, client_with, sized, usage_rows};
+use crate::command::{gateway, output_text};
+use crate::rig::{app, client_with, sized_body, usage_rows};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,14 +16,14 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
         app.client.admin(Method::POST, "/teams", Some(&json!({ "name": team, "tag": centre }))).await.unwrap();
         let client = client_with(&app, json!({ "name": format!("{team} app"), "team": team })).await;
         for model in ["a", "b", "a"] {
-            assert_eq!(client.chat(&sized(model, "x", 60)).await.unwrap().status, 200);
+            assert_eq!(client.chat(&sized_body(model, "x", 60)).await.unwrap().status, 200);
         }
     }
     usage_rows(&app.client, 6).await;
     let export = async |args: &[&str]| gateway(&app.gateway, &[&["usage", "export"], args].concat()).await;
     let read = async |args: &[&str]| -> Vec<Value> {
         let output = export(&[args, &["--output", "json"]].concat()).await;
-        assert!(output.status.success(), "{args:?}: {}", said(&output));
+        assert!(output.status.success(), "{args:?}: {}", output_text(&output));
         serde_json::from_slice::<Value>(&output.stdout).unwrap()["sums"].as_array().unwrap().clone()
     };
     let today: String = store::format::rfc3339(base::clock::wall_us()).chars().take(10).collect();
@@ -50,14 +50,14 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
     let centres = read(&["--by", "tag"]).await;
     assert!(centres.len() == 2 && centres[0]["of"].as_str().unwrap().starts_with("centre "), "{centres:?}");
 
-    let csv = said(&export(&["--by", "team,model", "--format", "csv"]).await);
+    let csv = output_text(&export(&["--by", "team,model", "--format", "csv"]).await);
     assert!(csv.starts_with("team,model,calls,") && csv.contains("S\u{fc}d,a,2,"), "{csv}");
-    let table = said(&export(&["--by", "team", "--format", "table"]).await);
+    let table = output_text(&export(&["--by", "team", "--format", "table"]).await);
     assert!(
         table.contains("S\u{fc}d") && table.trim_end().lines().last().unwrap().contains(&base::format::money(whole)),
         "{table}"
     );
-    let focus = said(&export(&["--format", "focus", "--month", month]).await);
+    let focus = output_text(&export(&["--format", "focus", "--month", month]).await);
     assert!(
         focus.starts_with("BilledCost,") && focus.lines().count() == 5 && focus.contains("Generative AI"),
         "{focus}"
@@ -70,7 +70,11 @@ async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
         (&["--by", "month", "--team", "nobody"], "team"),
     ] {
         let rejected = export(args).await;
-        assert!(!rejected.status.success() && said(&rejected).contains(problem), "{args:?}: {}", said(&rejected));
+        assert!(
+            !rejected.status.success() && output_text(&rejected).contains(problem),
+            "{args:?}: {}",
+            output_text(&rejected)
+        );
     }
 }
 
@@ -84,7 +88,7 @@ async fn a_key_holder_sees_only_its_own_remaining_quota() {
     let client = client_with(&app, fields).await;
     let unused = client.request(Method::GET, "/me").send().await.unwrap().json::<Value>().await.unwrap();
     assert_eq!(unused["limits"][0]["limit"], 5_000_000_000_u64, "{unused}");
-    assert_eq!(client.chat(&sized("m", "x", 60)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 60)).await.unwrap().status, 200);
     usage_rows(&app.client, 1).await;
     let response = client.request(Method::GET, "/me").send().await.unwrap();
     let me: Value = response.json().await.unwrap();
@@ -102,7 +106,7 @@ async fn a_key_holder_sees_only_its_own_remaining_quota() {
 
     let mut command = crate::command::command(&["me"]);
     command.env("TOKLIGENCE_ENDPOINT", app.gateway.base_url()).env("TOKLIGENCE_API_KEY", client.key());
-    let shown = said(&command.output().await.unwrap());
+    let shown = output_text(&command.output().await.unwrap());
     for part in ["API key: app", "team: core", "budget_usd", "$5", "rpm"] {
         assert!(shown.contains(part), "{part}: {shown}");
     }

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 pub(crate) const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
 /// The time that a test waits for something before it fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The tokens that a request with one user message costs in addition to its text, with the `bytes` tokenizer.
 const FRAME_TOKENS: usize = 12;
@@ -30,7 +30,7 @@ pub(crate) fn prompt_tokens(text: &str) -> u64 {
 }
 
 /// Builds a request that reserves exactly `tokens` in a pool whose tokenizer is `bytes`.
-pub(crate) fn sized(model: &str, text: &str, tokens: u64) -> Value {
+pub(crate) fn sized_body(model: &str, text: &str, tokens: u64) -> Value {
     chat_body(model, text, tokens - prompt_tokens(text))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn sized(model: &str, text: &str, tokens: u64) -> Value {
 pub(crate) type Pending = JoinHandle<ChatReply>;
 
 /// Sends a request in the background.
-pub(crate) fn begin(client: &GatewayClient, body: Value, headers: &[(&'static str, String)]) -> Pending {
+pub(crate) fn spawn_chat(client: &GatewayClient, body: Value, headers: &[(&'static str, String)]) -> Pending {
     let client = client.clone();
     let headers = headers.to_vec();
     tokio::spawn(async move {
@@ -48,12 +48,12 @@ pub(crate) fn begin(client: &GatewayClient, body: Value, headers: &[(&'static st
 }
 
 /// Sends a request with the given priority in the background.
-pub(crate) fn begin_at(client: &GatewayClient, priority: u8, body: Value) -> Pending {
-    begin(client, body, &[("x-tokligence-priority", priority.to_string())])
+pub(crate) fn spawn_chat_at_priority(client: &GatewayClient, priority: u8, body: Value) -> Pending {
+    spawn_chat(client, body, &[("x-tokligence-priority", priority.to_string())])
 }
 
 /// Waits for every response, and returns the responses in request order.
-pub(crate) async fn replies(pending: Vec<Pending>) -> Vec<ChatReply> {
+pub(crate) async fn join_replies(pending: Vec<Pending>) -> Vec<ChatReply> {
     let mut replies = Vec::new();
     for reply in pending {
         replies.push(reply.await.unwrap());
@@ -62,9 +62,9 @@ pub(crate) async fn replies(pending: Vec<Pending>) -> Vec<ChatReply> {
 }
 
 /// Waits until exactly `count` requests are queued.
-pub(crate) async fn waiting(client: &GatewayClient, count: usize) {
+pub(crate) async fn wait_for_queued(client: &GatewayClient, count: usize) {
     let condition = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == count as f64;
-    client.metrics_until(PATIENCE, condition).await.unwrap();
+    client.metrics_until(TEST_TIMEOUT, condition).await.unwrap();
 }
 
 /// Returns the usage of a pool's limit, as an absolute value and as a fraction of the limit.
@@ -75,17 +75,17 @@ pub(crate) fn usage(metrics: &support::Metrics, dimension: &str, model: &str) ->
 }
 
 /// Waits until no pool has capacity in use and no request is queued.
-pub(crate) async fn idle(client: &GatewayClient) {
+pub(crate) async fn wait_until_idle(client: &GatewayClient) {
     let condition = |metrics: &support::Metrics| {
         let taken = metrics.sum("tokligence_capacity_usage", &[]);
         let waiting = metrics.sum("tokligence_scheduling_queue_depth", &[]);
         taken == 0.0 && waiting == 0.0 && metrics.sum("tokligence_requests_in_flight", &[]) == 0.0
     };
-    client.metrics_until(PATIENCE, condition).await.unwrap();
+    client.metrics_until(TEST_TIMEOUT, condition).await.unwrap();
 }
 
 /// Returns the text of every request that reached the upstream, in order of arrival.
-pub(crate) fn served(upstream: &Upstream) -> Vec<String> {
+pub(crate) fn upstream_prompts(upstream: &Upstream) -> Vec<String> {
     let text = |call: &support::Call| call.json()["messages"][0]["content"].as_str().unwrap_or_default().to_owned();
     upstream.calls().iter().map(text).collect()
 }
@@ -97,13 +97,13 @@ pub(crate) async fn client_with(app: &TestApp, fields: Value) -> GatewayClient {
 }
 
 /// Waits until `condition` returns true.
-pub(crate) async fn until(condition: impl AsyncFn() -> bool) {
+pub(crate) async fn wait_until(condition: impl AsyncFn() -> bool) {
     let wait = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("timed out waiting for a condition"));
+    tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap_or_else(|_| panic!("timed out waiting for a condition"));
 }
 
 /// Waits until there are at least `count` usage records, and returns all of them.
@@ -117,7 +117,9 @@ pub(crate) async fn usage_rows(client: &GatewayClient, count: usize) -> Vec<Valu
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("timed out waiting for {count} usage records"))
+    tokio::time::timeout(TEST_TIMEOUT, read)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting for {count} usage records"))
 }
 
 pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
@@ -129,7 +131,7 @@ pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
 /// Waits for the usage record of a request and returns it.
 ///
 /// An attempt that was too late for its admission has no record, and the next attempt has a different number.
-pub(crate) async fn row_of(client: &GatewayClient, request_id: &str) -> Value {
+pub(crate) async fn usage_row_for(client: &GatewayClient, request_id: &str) -> Value {
     let read = async {
         loop {
             let is_its = |row: &Value| {
@@ -143,11 +145,11 @@ pub(crate) async fn row_of(client: &GatewayClient, request_id: &str) -> Value {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("no usage record for {request_id}"))
+    tokio::time::timeout(TEST_TIMEOUT, read).await.unwrap_or_else(|_| panic!("no usage record for {request_id}"))
 }
 
 /// Asserts that a response is an OpenAI rate limit error with the right code and with `Retry-After` headers.
-pub(crate) fn assert_told_to_wait(reply: &ChatReply) {
+pub(crate) fn assert_rate_limited(reply: &ChatReply) {
     assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
     let seconds: u64 = reply.header("retry-after").parse().unwrap();
     let millis: u64 = reply.header("retry-after-ms").parse().unwrap();
@@ -157,13 +159,13 @@ pub(crate) fn assert_told_to_wait(reply: &ChatReply) {
 
 /// A monitor of how late this process's timers fire, which is the delay that machine load adds to every measured
 /// duration.
-pub(crate) struct Lateness {
-    worst_us: Arc<AtomicU64>,
-    watch: JoinHandle<()>,
+pub(crate) struct TimerLagMonitor {
+    max_lag_us: Arc<AtomicU64>,
+    task: JoinHandle<()>,
 }
 
-impl Lateness {
-    pub(crate) fn watch() -> Self {
+impl TimerLagMonitor {
+    pub(crate) fn start() -> Self {
         let worst_us = Arc::new(AtomicU64::new(0));
         let seen = worst_us.clone();
         let watch = tokio::spawn(async move {
@@ -175,17 +177,17 @@ impl Lateness {
                 seen.fetch_max(u64::try_from(late.as_micros()).unwrap(), Ordering::Relaxed);
             }
         });
-        Self { worst_us, watch }
+        Self { max_lag_us: worst_us, task: watch }
     }
 
-    pub(crate) fn worst(&self) -> Duration {
-        Duration::from_micros(self.worst_us.load(Ordering::Relaxed))
+    pub(crate) fn max_lag(&self) -> Duration {
+        Duration::from_micros(self.max_lag_us.load(Ordering::Relaxed))
     }
 }
 
-impl Drop for Lateness {
+impl Drop for TimerLagMonitor {
     fn drop(&mut self) {
-        self.watch.abort();
+        self.task.abort();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests rolling restarts of the nodes while clients send requests through a load balancer.
 
-use crate::rig::{GATEWAYD, PATIENCE, report, sized};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, report, sized_body};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use support::{Balancer, Cluster, ClusterBuilder, GatewayClient, Reply, clock};
 /// The results that the clients observed.
 #[derive(Debug, Default)]
 struct ClientResults {
-    over: AtomicBool,
+    is_over: AtomicBool,
     served: AtomicU64,
     longest_us: AtomicU64,
     failed: Mutex<Vec<String>>,
@@ -17,10 +17,10 @@ struct ClientResults {
 
 /// Sends requests one after another until the test is over. Streams reuse their connections, and other requests each
 /// open a new connection.
-async fn call(client: GatewayClient, streams: bool, results: Arc<ClientResults>) {
-    while !results.over.load(Ordering::Relaxed) {
+async fn run_client(client: GatewayClient, streams: bool, results: Arc<ClientResults>) {
+    while !results.is_over.load(Ordering::Relaxed) {
         let started_us = clock::boot_us();
-        match one(&client, streams).await {
+        match send_one(&client, streams).await {
             Ok(()) => results.served.fetch_add(1, Ordering::Relaxed),
             Err(error) => {
                 results.failed.lock().unwrap().push(format!("{error:#}"));
@@ -31,12 +31,12 @@ async fn call(client: GatewayClient, streams: bool, results: Arc<ClientResults>)
     }
 }
 
-async fn one(client: &GatewayClient, streams: bool) -> anyhow::Result<()> {
+async fn send_one(client: &GatewayClient, streams: bool) -> anyhow::Result<()> {
     if streams {
-        let stream = client.chat_stream(&sized("m", "long", 100)).await?;
+        let stream = client.chat_stream(&sized_body("m", "long", 100)).await?;
         anyhow::ensure!(stream.status == 200 && stream.is_done(), "a stream with {} was cut", stream.status);
     } else {
-        let reply = client.chat_with(&sized("m", "short", 100), &[("connection", "close")]).await?;
+        let reply = client.chat_with(&sized_body("m", "short", 100), &[("connection", "close")]).await?;
         anyhow::ensure!(reply.status == 200, "{}: {}", reply.status, reply.json());
     }
     Ok(())
@@ -45,10 +45,10 @@ async fn one(client: &GatewayClient, streams: bool) -> anyhow::Result<()> {
 async fn restart(cluster: &mut Cluster, balancer: &Balancer, node: usize) {
     let process = &mut cluster.nodes[node - 1];
     process.sigterm().unwrap();
-    assert_eq!(process.wait_exit(PATIENCE).await.unwrap().code(), Some(0), "{}", process.log());
+    assert_eq!(process.wait_exit(TEST_TIMEOUT).await.unwrap().code(), Some(0), "{}", process.log());
     cluster.restart(node).await.unwrap();
     balancer.set_address(node - 1, cluster.nodes[node - 1].address().parse().unwrap());
-    assert!(balancer.wait_readiness(node - 1, true, PATIENCE).await);
+    assert!(balancer.wait_readiness(node - 1, true, TEST_TIMEOUT).await);
     cluster.leader().await.unwrap();
 }
 
@@ -63,13 +63,13 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let addresses = cluster.nodes.iter().map(|node| node.address().parse().unwrap());
     let balancer = Balancer::start(addresses).await.unwrap();
     for at in 0..3 {
-        assert!(balancer.wait_readiness(at, true, PATIENCE).await);
+        assert!(balancer.wait_readiness(at, true, TEST_TIMEOUT).await);
     }
     let seen = Arc::new(ClientResults::default());
     let key = cluster.clients[0].key().to_owned();
     let callers = (0..12).map(|at| {
         let client = GatewayClient::new(&balancer.base_url(), &key, "");
-        tokio::spawn(call(client, at % 2 == 0, seen.clone()))
+        tokio::spawn(run_client(client, at % 2 == 0, seen.clone()))
     });
     let callers: Vec<_> = callers.collect();
     let started_us = clock::boot_us();
@@ -80,7 +80,7 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
         restart(&mut cluster, &balancer, node).await;
         assert!(seen.served.load(Ordering::Relaxed) > before);
     }
-    seen.over.store(true, Ordering::Relaxed);
+    seen.is_over.store(true, Ordering::Relaxed);
     for caller in callers {
         caller.await.unwrap();
     }

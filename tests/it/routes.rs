@@ -1,7 +1,7 @@
 //! Tests which pool and target receive a model's requests: aliases that change at runtime, work modes, and the output
 //! of `gateway route explain`.
 
-use crate::rig::{PATIENCE, app};
+use crate::rig::{TEST_TIMEOUT, app};
 use serde_json::Value as Json;
 use support::client::chat_body;
 use support::{GatewayClient, Reply, TestApp};
@@ -9,7 +9,7 @@ use toml::Value;
 
 const GATEWAY: &str = env!("CARGO_BIN_EXE_gateway");
 
-async fn explained(client: &GatewayClient, model: &str) -> (Json, String) {
+async fn explain_route(client: &GatewayClient, model: &str) -> (Json, String) {
     let line = |format: &'static str| {
         let mut command = tokio::process::Command::new(GATEWAY);
         command.args(["--endpoint", &client.url(""), "--admin-key", client.admin_key(), "--output", format]);
@@ -22,19 +22,19 @@ async fn explained(client: &GatewayClient, model: &str) -> (Json, String) {
     (serde_json::from_slice(&json.stdout).unwrap(), String::from_utf8(table.stdout).unwrap())
 }
 
-async fn status(app: &TestApp, model: &str) -> u16 {
+async fn chat_status(app: &TestApp, model: &str) -> u16 {
     app.client.chat(&chat_body(model, "hello", 20)).await.unwrap().status
 }
 
 #[tokio::test]
 async fn aliases_are_reloaded_when_the_file_changes_and_a_broken_file_changes_nothing() {
     let app = app().pool("m", |pool| pool.concurrent(4)).script(Reply::tokens(1)).start().await.unwrap();
-    assert_eq!(status(&app, "best").await, 404);
+    assert_eq!(chat_status(&app, "best").await, 404);
     let file = app.gateway.data_dir().with_extension("toml");
     let before = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, format!("{before}\n[aliases]\nbest = \"m\"\n")).unwrap();
-    let comes = async { while status(&app, "best").await != 200 {} };
-    tokio::time::timeout(PATIENCE, comes).await.expect("the alias comes");
+    let comes = async { while chat_status(&app, "best").await != 200 {} };
+    tokio::time::timeout(TEST_TIMEOUT, comes).await.expect("the alias comes");
 
     std::fs::write(&file, format!("{before}\n[aliases]\nother = \"\"\n")).unwrap();
     let logged = async {
@@ -42,12 +42,12 @@ async fn aliases_are_reloaded_when_the_file_changes_and_a_broken_file_changes_no
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, logged).await.expect("the problem is told");
-    assert_eq!(status(&app, "best").await, 200);
+    tokio::time::timeout(TEST_TIMEOUT, logged).await.expect("the problem is told");
+    assert_eq!(chat_status(&app, "best").await, 200);
 
     std::fs::write(&file, &before).unwrap();
-    let goes = async { while status(&app, "best").await != 404 {} };
-    tokio::time::timeout(PATIENCE, goes).await.expect("the alias goes");
+    let goes = async { while chat_status(&app, "best").await != 404 {} };
+    tokio::time::timeout(TEST_TIMEOUT, goes).await.expect("the alias goes");
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn a_route_is_explained_with_its_reasons() {
         .start()
         .await
         .unwrap();
-    let (route, table) = explained(&app.client, "best").await;
+    let (route, table) = explain_route(&app.client, "best").await;
     assert_eq!((&route["pool"], &route["target"]), (&"gpt-*".into(), &"east".into()), "{route}");
     let steps = route["steps"].as_array().unwrap().iter().map(|step| step.as_str().unwrap()).collect::<Vec<_>>();
     assert_eq!(
@@ -93,10 +93,10 @@ async fn a_route_is_explained_with_its_reasons() {
         .await
         .unwrap();
     assert_eq!(json["by_hand"], true);
-    let (route, _) = explained(&app.client, "gpt-4").await;
+    let (route, _) = explain_route(&app.client, "gpt-4").await;
     assert_eq!(route["target"], "west", "{route}");
     assert!(route["targets"][0]["why"].as_str().unwrap().contains("circuit breaker is open"), "{route}");
-    let (route, _) = explained(&app.client, "nothing").await;
+    let (route, _) = explain_route(&app.client, "nothing").await;
     assert_eq!((&route["pool"], &route["target"]), (&Json::Null, &Json::Null));
 }
 
@@ -109,6 +109,10 @@ async fn a_work_mode_excludes_targets_that_need_the_other_mode() {
             .script(Reply::tokens(1))
             .set("routing.work_mode", mode);
         let app = app.start().await.unwrap();
-        assert_eq!((status(&app, "openai").await, status(&app, "anthropic").await), (openai, anthropic), "{mode}");
+        assert_eq!(
+            (chat_status(&app, "openai").await, chat_status(&app, "anthropic").await),
+            (openai, anthropic),
+            "{mode}"
+        );
     }
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const FATES: [&str; 5] = ["carried", "mapped", "dropped", "omitted", "rejected"];
+const HANDLINGS: [&str; 5] = ["carried", "mapped", "dropped", "omitted", "rejected"];
 
-fn text(path: &str) -> String {
+fn read_file(path: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     std::fs::read_to_string(root.join(path)).unwrap()
 }
@@ -23,7 +23,7 @@ fn rows(page: &str) -> BTreeSet<String> {
         let names = cells.get(1).filter(|cell| cell.starts_with('`')).map(|cell| cell.split(", "));
         for name in names.into_iter().flatten() {
             let field = name.trim_matches('`');
-            assert!(FATES.contains(&cells[2]), "{api} {field}: {}", cells[2]);
+            assert!(HANDLINGS.contains(&cells[2]), "{api} {field}: {}", cells[2]);
             assert!(cells[2] != "dropped" || !cells[3].is_empty(), "{api} {field} is dropped without a reason");
             assert!(rows.insert(format!("{api} {field}")), "{api} {field} has two rows");
         }
@@ -33,8 +33,8 @@ fn rows(page: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_field_of_the_sdks_has_a_row_and_every_row_a_field() {
-    let list = text("tests/sdk/fields.txt");
-    let page = text("docs/reference/translated-fields.md");
+    let list = read_file("tests/sdk/fields.txt");
+    let page = read_file("docs/reference/translated-fields.md");
     let versions = list.lines().next().unwrap().trim_start_matches("# ");
     assert!(page.contains(versions), "the page does not name {versions}");
     let rows = rows(&page);

@@ -1,6 +1,9 @@
 //! Tests settlement: however a request ends, its permit is released, its usage is charged, and nothing stays reserved.
 
-use crate::rig::{PATIENCE, app, begin, client_with, idle, prompt_tokens, report, row_of, sized, waiting};
+use crate::rig::{
+    TEST_TIMEOUT, app, client_with, prompt_tokens, report, sized_body, spawn_chat, usage_row_for, wait_for_queued,
+    wait_until_idle,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::{GatewayClient, Reply, ReplyAction, Script, TestApp, Usage, clock};
@@ -8,31 +11,31 @@ use support::{GatewayClient, Reply, ReplyAction, Script, TestApp, Usage, clock};
 const BURST: u64 = 2_000;
 
 /// Starts a gateway with one permit and a token bucket that refills in one second.
-async fn tight(reply: Reply) -> TestApp {
+async fn start_with_tight_limits(reply: Reply) -> TestApp {
     let app = app().pool("m", |pool| pool.concurrent(1).tokens_per_sec(2_000).burst_tokens(2_000));
     app.script(reply).start().await.unwrap()
 }
 
 /// Asserts that no request has leaked capacity: all gauges read zero, and a request for the full capacity is admitted.
-async fn nothing_is_left(app: &TestApp) {
-    idle(&app.client).await;
+async fn assert_no_leaked_capacity(app: &TestApp) {
+    wait_until_idle(&app.client).await;
     app.upstream.set(Reply::tokens(1));
-    let all = app.client.chat(&sized("m", "all", BURST)).await.unwrap();
+    let all = app.client.chat(&sized_body("m", "all", BURST)).await.unwrap();
     assert_eq!(all.status, 200, "{}", all.json());
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
-    let app = tight(Reply::default().spread(Duration::from_secs(60), 1)).await;
+    let app = start_with_tight_limits(Reply::default().spread(Duration::from_secs(60), 1)).await;
     app.upstream.set(Reply { chunk_delay_ms: 20, ..Reply::default() });
-    let mut stream = app.client.open_stream(&sized("m", "x", 1_000), &[]).await.unwrap();
+    let mut stream = app.client.open_stream(&sized_body("m", "x", 1_000), &[]).await.unwrap();
     let id = stream.headers()["x-request-id"].to_str().unwrap().to_owned();
     for _ in 0..5 {
         stream.next().await.unwrap().unwrap();
     }
-    let queued = begin(&app.client, sized("m", "next", 100), &[]);
-    waiting(&app.client, 1).await;
+    let queued = spawn_chat(&app.client, sized_body("m", "next", 100), &[]);
+    wait_for_queued(&app.client, 1).await;
     let left_us = clock::boot_us();
     drop(stream);
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
@@ -43,59 +46,59 @@ async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
     app.upstream.set(Reply::tokens(1));
     let reply = queued.await.unwrap();
     assert_eq!(reply.status, 200);
-    let row = row_of(&app.client, &id).await;
+    let row = usage_row_for(&app.client, &id).await;
     let streamed = row["completion_tokens"].as_u64().unwrap();
     // At least four words of five bytes had arrived, but not the full output limit of 985 tokens.
     assert!((20..600).contains(&streamed), "{row}");
     assert_eq!((&row["status"], &row["prompt_tokens"]), (&json!("cut"), &json!(prompt_tokens("x"))), "{row}");
     assert_eq!(row["charged_tokens"], streamed + prompt_tokens("x"), "{row}");
-    nothing_is_left(&app).await;
+    assert_no_leaked_capacity(&app).await;
 }
 
 /// The gateway's token count is an estimate. Here it counts each five-byte word as five tokens.
 #[tokio::test]
 async fn an_interrupted_response_is_charged_at_most_its_allowance() {
-    let app = tight(Reply { chunk_delay_ms: 20, ..Reply::default() }).await;
-    let mut stream = app.client.open_stream(&sized("m", "x", 40), &[]).await.unwrap();
+    let app = start_with_tight_limits(Reply { chunk_delay_ms: 20, ..Reply::default() }).await;
+    let mut stream = app.client.open_stream(&sized_body("m", "x", 40), &[]).await.unwrap();
     let id = stream.headers()["x-request-id"].to_str().unwrap().to_owned();
     for _ in 0..12 {
         stream.next().await.unwrap().unwrap();
     }
     drop(stream);
-    let row = row_of(&app.client, &id).await;
+    let row = usage_row_for(&app.client, &id).await;
     assert_eq!((&row["status"], &row["charged_tokens"]), (&json!("cut"), &json!(40)), "{row}");
-    nothing_is_left(&app).await;
+    assert_no_leaked_capacity(&app).await;
 }
 
 #[tokio::test]
 async fn a_disconnect_before_the_response_closes_the_upstream_and_is_charged_in_full() {
-    let app = tight(Reply::tokens(1).held()).await;
-    let gone = begin(&app.client, sized("m", "gone", 700), &[]);
+    let app = start_with_tight_limits(Reply::tokens(1).held()).await;
+    let gone = spawn_chat(&app.client, sized_body("m", "gone", 700), &[]);
     app.upstream.wait_in_flight(1).await;
     gone.abort();
     app.upstream.wait_until("an early close", |stats| stats.closed_early == 1).await;
     let rows = crate::rig::usage_rows(&app.client, 1).await;
     assert_eq!((&rows[0]["status"], &rows[0]["charged_tokens"]), (&json!("cut"), &json!(700)), "{rows:?}");
-    nothing_is_left(&app).await;
+    assert_no_leaked_capacity(&app).await;
 }
 
 /// A failure case, with the error that the client should see and the expected usage record.
-struct Wrong {
+struct FailureCase {
     name: &'static str,
     reply: Reply,
     stream: bool,
     /// The HTTP status, and the error code in the body or the stream. The code is `None` for a successful response.
-    told: (u16, Option<&'static str>),
+    client_result: (u16, Option<&'static str>),
     status: &'static str,
     charged: u64,
 }
 
-fn wrongs() -> Vec<Wrong> {
-    let case = |name, reply, stream, client_result, status, charged| Wrong {
+fn failure_cases() -> Vec<FailureCase> {
+    let case = |name, reply, stream, client_result, status, charged| FailureCase {
         name,
         reply,
         stream,
-        told: client_result,
+        client_result,
         status,
         charged,
     };
@@ -159,11 +162,11 @@ fn raw_usage(usage: Value) -> Reply {
 
 #[tokio::test]
 async fn however_a_call_ends_it_is_charged_once_and_nothing_stays_reserved() {
-    let app = tight(Reply::default()).await;
+    let app = start_with_tight_limits(Reply::default()).await;
     let mut problems = Vec::new();
-    for case in wrongs() {
+    for case in failure_cases() {
         app.upstream.set(case.reply);
-        let body = sized("m", "x", 100);
+        let body = sized_body("m", "x", 100);
         let (client_result, id) = if case.stream {
             let reply = app.client.chat_stream(&body).await.unwrap();
             let error = reply.error().map(|error| error["code"].as_str().unwrap_or("no code").to_owned());
@@ -173,25 +176,25 @@ async fn however_a_call_ends_it_is_charged_once_and_nothing_stays_reserved() {
             let code = Some(reply.error_code()).filter(|code| !code.is_empty());
             ((reply.status, code), reply.header("x-request-id").to_owned())
         };
-        let expected = (case.told.0, case.told.1.map(str::to_owned));
-        let row = row_of(&app.client, &id).await;
+        let expected = (case.client_result.0, case.client_result.1.map(str::to_owned));
+        let row = usage_row_for(&app.client, &id).await;
         let seen = (client_result, row["status"].as_str().unwrap().to_owned(), row["charged_tokens"].as_u64().unwrap());
         if seen != (expected.clone(), case.status.to_owned(), case.charged) {
             problems.push(format!("{}: {seen:?}, not {:?} {} {}", case.name, expected, case.status, case.charged));
         }
-        idle(&app.client).await;
+        wait_until_idle(&app.client).await;
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
-    nothing_is_left(&app).await;
+    assert_no_leaked_capacity(&app).await;
     let metrics = app.client.metrics().await.unwrap();
     // Each excessive usage report overruns by 420 tokens. The implausible report is charged only the reserved amount.
     assert_eq!(metrics.sum("tokligence_reservation_overrun_tokens_total", &[]), 840.0);
 }
 
 /// A deterministic pseudorandom number generator.
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
@@ -200,17 +203,17 @@ impl Dice {
 
 /// Runs one client that randomly picks streaming, a timeout and the upstream's behavior, and may disconnect at any
 /// moment.
-async fn fickle(client: GatewayClient, seed: u64) {
-    let mut rng = Dice(seed);
+async fn run_flaky_client(client: GatewayClient, seed: u64) {
+    let mut rng = SeededRng(seed);
     for i in 0..100 {
         let tag = ["fine", "fine", "slow", "cut", "close", "hang", "liar"][rng.below(7) as usize];
-        let body = sized("m", &format!("{tag} {seed:02} {i:03}"), 50 + rng.below(200));
+        let body = sized_body("m", &format!("{tag} {seed:02} {i:03}"), 50 + rng.below(200));
         let headers = [
             ("x-tokligence-timeout-ms", (5 + rng.below(100)).to_string()),
             ("x-tokligence-priority", rng.below(5).to_string()),
         ];
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let stay = if rng.below(2) == 0 { Duration::from_millis(rng.below(60)) } else { PATIENCE };
+        let stay = if rng.below(2) == 0 { Duration::from_millis(rng.below(60)) } else { TEST_TIMEOUT };
         // The result does not matter here, because the recorded usage is checked at the end.
         if rng.below(2) == 0 {
             drop(tokio::time::timeout(stay, client.chat_with(&body, &headers)).await);
@@ -222,7 +225,7 @@ async fn fickle(client: GatewayClient, seed: u64) {
 }
 
 /// The time without requests from a key after which a node no longer has a slice of the key's limits.
-const SLICES_KEPT: std::time::Duration = std::time::Duration::from_secs(3);
+const SLICE_IDLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[tokio::test]
 async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_recorded() {
@@ -241,28 +244,28 @@ async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_r
     let app = app.set("scheduling.queue_depth", 8).start().await.unwrap();
     let fields = json!({"name": "fickle", "priority_ceiling": 0, "concurrency": 8, "rps": 300, "tokens_per_day": DAY});
     let client = client_with(&app, fields).await;
-    let clients: Vec<_> = (0..16).map(|seed| tokio::spawn(fickle(client.clone(), seed))).collect();
+    let clients: Vec<_> = (0..16).map(|seed| tokio::spawn(run_flaky_client(client.clone(), seed))).collect();
     for client in clients {
         client.await.unwrap();
     }
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     assert!(app.upstream.stats().peak_in_flight <= 6, "{:?}", app.upstream.stats());
     assert_eq!(app.upstream.wait_in_flight(0).await.in_flight, 0);
 
     // The key's own permits are intact: eight requests may arrive concurrently, and six of them run.
     app.upstream.set(Reply::tokens(1).held_at("after"));
-    let eight: Vec<_> = (0..8).map(|i| begin(&client, sized("m", &format!("after {i}"), 50), &[])).collect();
+    let eight: Vec<_> = (0..8).map(|i| spawn_chat(&client, sized_body("m", &format!("after {i}"), 50), &[])).collect();
     app.upstream.wait_in_flight(6).await;
-    waiting(&app.client, 2).await;
+    wait_for_queued(&app.client, 2).await;
     app.upstream.open_at("after");
-    assert!(crate::rig::replies(eight).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
+    assert!(crate::rig::join_replies(eight).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
 
     // The daily quota has been charged exactly what the usage records show. The header is exact only after the node has
     // released its slices of the key's limits.
-    tokio::time::sleep(SLICES_KEPT).await;
+    tokio::time::sleep(SLICE_IDLE_TIMEOUT).await;
     let calls = app.upstream.stats().requests;
-    let last = client.chat(&sized("m", "last", 50)).await.unwrap();
+    let last = client.chat(&sized_body("m", "last", 50)).await.unwrap();
     let left: u64 = last.header("x-tokligence-quota-remaining").parse().unwrap();
     let rows = crate::rig::usage_rows(&app.client, usize::try_from(calls + 1).unwrap()).await;
     let id = last.header("x-request-id");

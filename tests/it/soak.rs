@@ -4,7 +4,7 @@
 //! restart. A node's resource usage on the last days must match its usage on the first days. `make month` simulates 30
 //! days, and the normal test run a few short ones.
 
-use crate::rig::{GATEWAYD, report, sized};
+use crate::rig::{GATEWAYD, report, sized_body};
 use serde_json::json;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,7 @@ const SESSIONS: usize = 20;
 
 /// The resource usage at the end of a day, as the maximum across the three nodes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Needs {
+struct ResourceUsage {
     memory_mb: u64,
     disk_mb: u64,
     files: u64,
@@ -38,11 +38,11 @@ fn size_of(path: &Path) -> u64 {
         .sum()
 }
 
-fn needs(cluster: &Cluster, mut took_us: Vec<u64>) -> Needs {
+fn measure_resources(cluster: &Cluster, mut took_us: Vec<u64>) -> ResourceUsage {
     took_us.sort_unstable();
     let max_over_nodes =
         |measure: &dyn Fn(&support::GatewayProcess) -> u64| cluster.nodes.iter().map(measure).max().unwrap();
-    Needs {
+    ResourceUsage {
         memory_mb: max_over_nodes(&|node| node.rss_kb().unwrap()) >> 10,
         disk_mb: max_over_nodes(&|node| size_of(node.data_dir())) >> 20,
         files: max_over_nodes(&|node| {
@@ -53,7 +53,7 @@ fn needs(cluster: &Cluster, mut took_us: Vec<u64>) -> Needs {
 }
 
 /// Sends requests with one of the current keys until the day is over.
-async fn call(
+async fn run_client(
     clients: Vec<GatewayClient>,
     keys: Arc<Mutex<Vec<String>>>,
     took: Arc<Mutex<Vec<u64>>>,
@@ -68,7 +68,7 @@ async fn call(
         let client = clients[turn % clients.len()].with_key(&key);
         let session = format!("run-{}", turn / 100 % SESSIONS);
         let started = clock::boot_us();
-        let response = client.chat_with(&sized("m", "x", 40), &[("x-tokligence-session", &session)]).await;
+        let response = client.chat_with(&sized_body("m", "x", 40), &[("x-tokligence-session", &session)]).await;
         match response {
             Ok(reply) if reply.status == 200 => took.lock().unwrap().push(clock::boot_us() - started),
             // The key was just revoked, or the node is restarting.
@@ -108,7 +108,7 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
         let failed = Arc::new(AtomicU64::new(0));
         let mut callers = JoinSet::new();
         for number in 0..CALLERS {
-            callers.spawn(call(cluster.clients.clone(), keys.clone(), took.clone(), number, failed.clone()));
+            callers.spawn(run_client(cluster.clients.clone(), keys.clone(), took.clone(), number, failed.clone()));
         }
         for number in 0..NEW_KEYS {
             let new = key(&cluster, format!("day {day} {number}")).await;
@@ -124,8 +124,8 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
         callers.shutdown().await;
         let took = std::mem::take(&mut *took.lock().unwrap());
         let served = took.len();
-        let now = needs(&cluster, took);
-        let Needs { memory_mb, disk_mb, files, median_us } = now;
+        let now = measure_resources(&cluster, took);
+        let ResourceUsage { memory_mb, disk_mb, files, median_us } = now;
         let failed = failed.load(Ordering::Relaxed);
         report(&format!("| {day} | {served} | {failed} | {memory_mb} MB | {disk_mb} MB | {files} | {median_us} us |"));
         assert!(served > 0 && failed * 20 < served as u64, "{failed} of {served} were not served");
@@ -140,11 +140,12 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
     report(&format!("{} bytes of the database for each call", postgres.sql("gateway", row).unwrap()));
     // The first days are a warm-up in which the retained state grows to its steady size.
     let part = days / 3;
-    let max_over_days = |measure: fn(&Needs) -> u64, days: &[Needs]| days.iter().map(measure).max().unwrap_or(0);
+    let max_over_days =
+        |measure: fn(&ResourceUsage) -> u64, days: &[ResourceUsage]| days.iter().map(measure).max().unwrap_or(0);
     let early = &all[part..2 * part + 1];
     let late = &all[days - part..];
     for (resource, measure, percent) in [
-        ("memory", (|needs| needs.memory_mb) as fn(&Needs) -> u64, 120),
+        ("memory", (|needs| needs.memory_mb) as fn(&ResourceUsage) -> u64, 120),
         ("disk", |needs| needs.disk_mb, 130),
         ("files", |needs| needs.files, 120),
         // When other tests run at the same time, latency depends on the CPU that they leave.

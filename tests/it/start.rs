@@ -8,7 +8,7 @@ use std::time::Duration;
 use support::GatewayBuilder;
 
 const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `gatewayd` to completion in `dir`, without the caller's configuration.
 fn gatewayd(dir: &Path, args: &[&str]) -> Output {
@@ -26,7 +26,7 @@ fn http() -> reqwest::Client {
 }
 
 /// Asserts that startup fails with exit code 2 and the one-sentence error `message`.
-fn refused(dir: &Path, args: &[&str], message: &str) {
+fn assert_startup_fails(dir: &Path, args: &[&str], message: &str) {
     let output = gatewayd(dir, args);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(stderr.trim_end(), format!("gatewayd: {message}"), "{args:?}");
@@ -39,7 +39,7 @@ async fn dev_mode_keeps_its_state_across_restarts() {
     let key = gateway.key().unwrap();
     let admin_key = gateway.admin_key().unwrap();
     gateway.sigterm().unwrap();
-    assert_eq!(gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));
+    assert_eq!(gateway.wait_exit(TEST_TIMEOUT).await.unwrap().code(), Some(0));
     assert!(!gateway.data_dir().join("ready.json").exists());
     gateway.restart().await.unwrap();
     assert_eq!((gateway.key().unwrap(), gateway.admin_key().unwrap()), (key.clone(), admin_key));
@@ -77,7 +77,7 @@ async fn wait_for_lines(gateway: &support::GatewayProcess, start: &str, count: u
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, read).await.unwrap()
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn a_second_process_on_the_same_data_is_rejected() {
     let gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
     let dir = gateway.data_dir().to_str().unwrap();
     let message = format!("the data directory {dir} is in use by another process");
-    refused(gateway.data_dir(), &["dev", "--data-dir", dir, "--listen", "127.0.0.1:0"], &message);
+    assert_startup_fails(gateway.data_dir(), &["dev", "--data-dir", dir, "--listen", "127.0.0.1:0"], &message);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_port_in_use_gives_one_error_message() {
     let dir = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
-    refused(
+    assert_startup_fails(
         dir.path(),
         &["dev", "--listen", &address],
         &format!("http.listen: {address} is already in use by another process"),
@@ -105,14 +105,14 @@ fn an_uncreatable_data_directory_gives_one_error_message() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("file"), "").unwrap();
     let message = "failed to create the data directory file/data: Not a directory (os error 20)";
-    refused(dir.path(), &["dev", "--data-dir", "file/data"], message);
+    assert_startup_fails(dir.path(), &["dev", "--data-dir", "file/data"], message);
 }
 
 #[test]
 fn dev_mode_never_listens_beyond_loopback() {
     let dir = tempfile::tempdir().unwrap();
     let message = "http.listen: dev mode can only listen on a loopback address, not on 0.0.0.0:8081; use `gatewayd serve` to accept remote connections";
-    refused(dir.path(), &["dev", "--listen", "0.0.0.0:8081"], message);
+    assert_startup_fails(dir.path(), &["dev", "--listen", "0.0.0.0:8081"], message);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn the_printed_default_config_is_valid_except_for_the_admin_key() {
     let message = format!(
         "all.toml: line {line}: identity.admin_key: is required; we recommend setting it as env:NAME or file:PATH"
     );
-    refused(dir.path(), &["config", "check", "--config", "all.toml"], &message);
+    assert_startup_fails(dir.path(), &["config", "check", "--config", "all.toml"], &message);
 }
 
 #[tokio::test]
@@ -153,5 +153,5 @@ async fn outbound_features_run_on_a_machine_without_ca_certificates() {
     let key = app.gateway.admin_key().unwrap();
     let listed = crate::command::command(&["pool", "list", "--endpoint", &endpoint, "--admin-key", &key]);
     let listed = { listed }.envs(none).output().await.unwrap();
-    assert_eq!(listed.status.code(), Some(0), "{}", crate::command::said(&listed));
+    assert_eq!(listed.status.code(), Some(0), "{}", crate::command::output_text(&listed));
 }

@@ -4,8 +4,8 @@
 //! `RECORD=PATH_OF_GATEWAYD NAME=COMMIT` records such a folder with the given build. An existing folder is never
 //! recorded again.
 
-use crate::command::{GATEWAY, done, said};
-use crate::rig::{GATEWAYD, PATIENCE, until, usage_rows};
+use crate::command::{GATEWAY, cli_json, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, usage_rows, wait_until};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 use std::path::Path;
@@ -18,10 +18,10 @@ use support::{
 const ADMIN_KEY: &str = "adm_stored-0123456789abcdef0123456789abcdef";
 
 /// The URL of an upstream that is never called.
-const NOBODY: &str = "http://127.0.0.1:9";
+const UNUSED_UPSTREAM: &str = "http://127.0.0.1:9";
 
 /// The admin API paths of the state that an administrator can see.
-const SEEN: [&str; 11] = [
+const STATE_PATHS: [&str; 11] = [
     "/keys?revoked=true",
     "/users",
     "/teams",
@@ -36,7 +36,7 @@ const SEEN: [&str; 11] = [
 ];
 
 /// The fields that change over time or differ from day to day.
-const MOVES: [&str; 14] = [
+const VOLATILE_FIELDS: [&str; 14] = [
     "used",
     "used_before",
     "left",
@@ -74,9 +74,9 @@ async fn start(binary: &str, data: &Path, config: Config) -> (GatewayProcess, Ga
     (node, client)
 }
 
-async fn seen(client: &GatewayClient) -> Value {
+async fn admin_state(client: &GatewayClient) -> Value {
     let mut seen = Map::new();
-    for path in SEEN {
+    for path in STATE_PATHS {
         let (status, body) = client.admin(Method::GET, path, None).await.unwrap();
         assert_eq!(status, 200, "{path}: {body}");
         seen.insert(path.to_owned(), body);
@@ -88,7 +88,7 @@ async fn seen(client: &GatewayClient) -> Value {
 fn lost(recorded: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
     match (recorded, now) {
         (Value::Object(recorded), Value::Object(now)) => {
-            for (name, recorded) in recorded.iter().filter(|(name, _)| !MOVES.contains(&name.as_str())) {
+            for (name, recorded) in recorded.iter().filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str())) {
                 self::lost(recorded, now.get(name).unwrap_or(&Value::Null), &format!("{at}.{name}"), lost);
             }
         }
@@ -119,7 +119,7 @@ async fn fill(node: &GatewayProcess) -> Value {
         "firewall set email monitor",
         "time-rule set night --from 22:00 --to 06:00 --set quick.max_rpm=600",
     ] {
-        done(node, &line.split(' ').collect::<Vec<_>>()).await;
+        cli_json(node, &line.split(' ').collect::<Vec<_>>()).await;
     }
     let mut secrets = Vec::new();
     for line in [
@@ -132,13 +132,13 @@ async fn fill(node: &GatewayProcess) -> Value {
          --time-zone Asia/Tokyo",
         "key create --name capped --tokens-total 9000000",
     ] {
-        secrets.push(done(node, &line.split_whitespace().collect::<Vec<_>>()).await["key"].clone());
+        secrets.push(cli_json(node, &line.split_whitespace().collect::<Vec<_>>()).await["key"].clone());
     }
-    done(node, &["key", "revoke", "old", "--yes"]).await;
+    cli_json(node, &["key", "revoke", "old", "--yes"]).await;
     json!({"app": secrets[0], "lent": secrets[1], "revoked": secrets[2], "agent": secrets[3], "hourly": secrets[4], "capped": secrets[5]})
 }
 
-fn with(client: &GatewayClient, keys: &Value, name: &str) -> GatewayClient {
+fn client_for(client: &GatewayClient, keys: &Value, name: &str) -> GatewayClient {
     client.with_key(keys[name].as_str().unwrap())
 }
 
@@ -156,13 +156,13 @@ async fn serve_more(admin: &GatewayClient, keys: &Value) {
     for (name, text) in ["agent", "hourly", "capped"].into_iter().flat_map(|name| texts.map(|text| (name, text))) {
         let run = [("x-tokligence-session", "run-1")];
         let headers = if name == "agent" { &run[..] } else { &[] };
-        let reply = with(admin, keys, name).chat_with(&chat_body("quick", text, 20), headers).await.unwrap();
+        let reply = client_for(admin, keys, name).chat_with(&chat_body("quick", text, 20), headers).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
 }
 
 /// Creates the results that a client can request again: a response under an idempotency key, and a stored response.
-async fn again(client: &GatewayClient) -> Value {
+async fn create_replayable_results(client: &GatewayClient) -> Value {
     let once = client.chat_with(&chat_body("quick", "once", 20), &[("idempotency-key", "k-1")]).await.unwrap();
     assert_eq!(once.status, 200, "{}", once.json());
     let request =
@@ -179,32 +179,32 @@ async fn record(binary: &str, to: &Path) {
     upstream.set(Reply::hang());
     let (mut node, admin) = start(binary, &data, config(&data, &upstream.base_url())).await;
     let keys = fill(&node).await;
-    done(&node, &["circuit", "close", "slow"]).await;
-    let hanging: Vec<_> = ["app", "lent", "app"].into_iter().map(|name| with(&admin, &keys, name)).collect();
+    cli_json(&node, &["circuit", "close", "slow"]).await;
+    let hanging: Vec<_> = ["app", "lent", "app"].into_iter().map(|name| client_for(&admin, &keys, name)).collect();
     let hanging = hanging.into_iter().map(|client| {
         tokio::spawn(async move { client.chat(&chat_body("slow", "never answered", 500)).await.map(drop) })
     });
     let hanging: Vec<_> = hanging.collect();
     upstream.wait_arrived(3).await;
     for name in ["app", "lent"] {
-        serve(&with(&admin, &keys, name), 40).await;
+        serve(&client_for(&admin, &keys, name), 40).await;
     }
     serve_more(&admin, &keys).await;
-    until(async || data.join("snapshots").read_dir().unwrap().count() > 0).await;
+    wait_until(async || data.join("snapshots").read_dir().unwrap().count() > 0).await;
     node.kill9().await.unwrap();
     hanging.iter().for_each(tokio::task::JoinHandle::abort);
 
     node.restart().await.unwrap();
     let admin = GatewayClient::new(&node.base_url(), "", ADMIN_KEY);
-    done(&node, &["circuit", "open", "slow"]).await;
-    serve(&with(&admin, &keys, "app"), 10).await;
-    let again = again(&with(&admin, &keys, "app")).await;
+    cli_json(&node, &["circuit", "open", "slow"]).await;
+    serve(&client_for(&admin, &keys, "app"), 10).await;
+    let again = create_replayable_results(&client_for(&admin, &keys, "app")).await;
     usage_rows(&admin, 2 * 40 + 6 + 3 + 10 + 2).await;
     std::fs::create_dir_all(to).unwrap();
-    done(&node, &["cluster", "backup", to.join("ledger.backup").to_str().unwrap()]).await;
-    let seen = json!({"keys": keys, "again": again, "seen": seen(&admin).await});
+    cli_json(&node, &["cluster", "backup", to.join("ledger.backup").to_str().unwrap()]).await;
+    let seen = json!({"keys": keys, "again": again, "seen": admin_state(&admin).await});
     node.sigterm().unwrap();
-    node.wait_exit(PATIENCE * 2).await.unwrap();
+    node.wait_exit(TEST_TIMEOUT * 2).await.unwrap();
     std::fs::write(to.join("seen.json"), format!("{seen:#}\n")).unwrap();
     support::stored::pack(&data, &to.join("data.tgz")).unwrap();
 }
@@ -215,14 +215,14 @@ async fn record_stores(binary: &str, to: &Path) {
     let redis = RedisServer::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let stores = config(&data, NOBODY).set("identity.database_url", postgres.create("gateway").unwrap());
+    let stores = config(&data, UNUSED_UPSTREAM).set("identity.database_url", postgres.create("gateway").unwrap());
     let (mut node, admin) = start(binary, &data, stores.set("identity.redis_url", redis.url())).await;
     let keys = fill(&node).await;
-    serve(&with(&admin, &keys, "app"), 5).await;
+    serve(&client_for(&admin, &keys, "app"), 5).await;
     serve_more(&admin, &keys).await;
-    let again = again(&with(&admin, &keys, "app")).await;
+    let again = create_replayable_results(&client_for(&admin, &keys, "app")).await;
     usage_rows(&admin, 5 + 6 + 2).await;
-    let seen = json!({"keys": keys, "again": again, "seen": seen(&admin).await});
+    let seen = json!({"keys": keys, "again": again, "seen": admin_state(&admin).await});
     std::fs::write(to.join("postgres.json"), format!("{seen:#}\n")).unwrap();
     let mut values = String::new();
     for (name, value) in redis.values().unwrap() {
@@ -231,12 +231,12 @@ async fn record_stores(binary: &str, to: &Path) {
     }
     std::fs::write(to.join("redis.txt"), values).unwrap();
     node.sigterm().unwrap();
-    node.wait_exit(PATIENCE * 2).await.unwrap();
+    node.wait_exit(TEST_TIMEOUT * 2).await.unwrap();
     std::fs::write(to.join("postgres.sql"), postgres.dump("gateway").unwrap()).unwrap();
 }
 
 /// Returns the recorded state, except for limits that a time rule sets now but did not set at the time of recording.
-async fn at_this_hour(client: &GatewayClient, recorded: &Value) -> Value {
+async fn without_scheduled_limits(client: &GatewayClient, recorded: &Value) -> Value {
     let mut recorded = recorded["seen"].clone();
     let rules = client.admin(Method::GET, "/time-rules", None).await.unwrap().1;
     let in_force = rules["time_rules"].as_array().unwrap().iter().filter(|rule| rule["in_force"] == true);
@@ -250,19 +250,22 @@ async fn at_this_hour(client: &GatewayClient, recorded: &Value) -> Value {
     recorded
 }
 
-async fn is_all_there(client: &GatewayClient, recorded: &Value) {
+async fn assert_nothing_lost(client: &GatewayClient, recorded: &Value) {
     let mut missing = Vec::new();
-    lost(&at_this_hour(client, recorded).await, &seen(client).await, "", &mut missing);
+    lost(&without_scheduled_limits(client, recorded).await, &admin_state(client).await, "", &mut missing);
     assert!(missing.is_empty(), "{}", missing.join("\n"));
-    let app = with(client, &recorded["keys"], "app");
+    let app = client_for(client, &recorded["keys"], "app");
     assert_eq!(app.chat(&chat_body("quick", "more", 20)).await.unwrap().status, 200);
-    assert_eq!(with(client, &recorded["keys"], "revoked").chat(&chat_body("quick", "x", 9)).await.unwrap().status, 401);
+    assert_eq!(
+        client_for(client, &recorded["keys"], "revoked").chat(&chat_body("quick", "x", 9)).await.unwrap().status,
+        401
+    );
     let id = recorded["again"]["response"]["id"].as_str().unwrap();
     let response = app.send(app.request(Method::GET, &format!("/v1/responses/{id}"))).await.unwrap();
     assert_eq!(response.json()["output"], recorded["again"]["response"]["output"]);
 }
 
-fn then(stored: &StorageFixture, name: &str) -> Value {
+fn recorded_state(stored: &StorageFixture, name: &str) -> Value {
     serde_json::from_str(&stored.text(name).unwrap()).unwrap()
 }
 
@@ -274,13 +277,13 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
         record_stores(&binary, &folder).await;
     }
     for stored in StorageFixture::all().unwrap() {
-        let then = then(&stored, "seen.json");
+        let then = recorded_state(&stored, "seen.json");
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         stored.unpack(&data).unwrap();
-        let (_node, client) = start(GATEWAYD, &data, config(&data, NOBODY)).await;
-        is_all_there(&client, &then).await;
-        let app = with(&client, &then["keys"], "app");
+        let (_node, client) = start(GATEWAYD, &data, config(&data, UNUSED_UPSTREAM)).await;
+        assert_nothing_lost(&client, &then).await;
+        let app = client_for(&client, &then["keys"], "app");
         let headers = [("idempotency-key", "k-1")];
         let once = app.chat_with(&chat_body("quick", "once", 20), &headers).await.unwrap();
         assert_eq!(once.json(), then["again"]["once"], "the answer under an idempotency key");
@@ -290,19 +293,19 @@ async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
 #[tokio::test]
 async fn a_backup_of_an_earlier_build_is_restored() {
     for stored in StorageFixture::all().unwrap() {
-        let then = then(&stored, "seen.json");
+        let then = recorded_state(&stored, "seen.json");
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let file = dir.path().join("node.toml");
-        let config = config(&data, NOBODY);
+        let config = config(&data, UNUSED_UPSTREAM);
         std::fs::write(&file, config.to_toml()).unwrap();
         let backup = stored.path("ledger.backup");
         let restore = ["cluster", "restore", backup.to_str().unwrap(), "--config", file.to_str().unwrap()];
         let output = tokio::process::Command::new(GATEWAY).args(restore).arg("--yes").output().await.unwrap();
-        assert_eq!(output.status.code(), Some(0), "{}", said(&output));
+        assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
         let (_node, client) = start(GATEWAYD, &data, config).await;
         let mut missing = Vec::new();
-        let then = at_this_hour(&client, &then).await;
+        let then = without_scheduled_limits(&client, &then).await;
         for path in ["/pools", "/circuits"] {
             let now = client.admin(Method::GET, path, None).await.unwrap().1;
             lost(&then[path], &now, path, &mut missing);
@@ -318,15 +321,15 @@ async fn a_postgres_database_from_an_earlier_build_migrates_without_loss() {
         let name = format!("stored{number}");
         let url = server.create(&name).unwrap();
         server.restore(&name, &stored.text("postgres.sql").unwrap()).unwrap();
-        let mut then = then(&stored, "postgres.json");
+        let mut then = recorded_state(&stored, "postgres.json");
         // This state is stored in the ledger, not in the database.
         for path in ["/pools", "/circuits", "/quotas", "/sessions", "/firewall", "/time-rules"] {
             then["seen"].as_object_mut().unwrap().remove(path);
         }
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        let config = config(&data, NOBODY).set("identity.database_url", url);
+        let config = config(&data, UNUSED_UPSTREAM).set("identity.database_url", url);
         let (_node, client) = start(GATEWAYD, &data, config).await;
-        is_all_there(&client, &then).await;
+        assert_nothing_lost(&client, &then).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Tests the key stores with a real PostgreSQL and a real Redis that crash, hang, or restart with empty or older data.
 
-use crate::rig::{Lateness, PATIENCE, app, prompt_tokens, report, sized, until};
+use crate::rig::{TEST_TIMEOUT, TimerLagMonitor, app, prompt_tokens, report, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use support::{ChatReply, GatewayClient, PostgresServer, RedisServer, Reply, Test
 /// The maximum time that anything waits for a store. The rest of a request's latency is measured while the stores are
 /// up.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(250);
-const HEALED_MAX: Duration = Duration::from_secs(5);
+const RECOVERY_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct Stores {
     pub(crate) postgres: PostgresServer,
@@ -34,8 +34,8 @@ impl Stores {
     }
 }
 
-pub(crate) async fn ask(client: &GatewayClient) -> ChatReply {
-    client.chat(&sized("m", "x", 30)).await.unwrap()
+pub(crate) async fn send_chat(client: &GatewayClient) -> ChatReply {
+    client.chat(&sized_body("m", "x", 30)).await.unwrap()
 }
 
 /// Returns the number of key lookups in `layer` that had the given `result`.
@@ -44,11 +44,11 @@ pub(crate) async fn lookups(client: &GatewayClient, layer: &str, result: &str) -
     metrics.get("tokligence_token_lookup_total", &[("layer", layer), ("result", result)]).unwrap()
 }
 
-pub(crate) async fn mode_is(client: &GatewayClient, mode: &str, active: f64) {
+pub(crate) async fn wait_for_mode(client: &GatewayClient, mode: &str, active: f64) {
     let condition = |metrics: &support::Metrics| {
         metrics.get("tokligence_degradation_mode_active", &[("mode", mode)]) == Some(active)
     };
-    client.metrics_until(PATIENCE, condition).await.unwrap();
+    client.metrics_until(TEST_TIMEOUT, condition).await.unwrap();
 }
 
 async fn status(client: &GatewayClient, path: &str) -> u16 {
@@ -60,7 +60,7 @@ pub(crate) async fn new_key(app: &TestApp, name: &str) -> GatewayClient {
     app.client.with_key(&app.client.create_key(&json!({ "name": name })).await.unwrap())
 }
 
-pub(crate) fn strangers(client: &GatewayClient, count: usize) -> Vec<GatewayClient> {
+pub(crate) fn unknown_key_clients(client: &GatewayClient, count: usize) -> Vec<GatewayClient> {
     (0..count).map(|n| client.with_key(&format!("tok_{n:043}"))).collect()
 }
 
@@ -70,7 +70,7 @@ async fn p0_tok_001_a_keys_metadata_is_found_by_its_hash() {
     let app = stores.app().start().await.unwrap();
     let fields = json!({ "name": "app", "tier": "partner", "tokens_per_day": 1_000 });
     let key = app.client.create_key(&fields).await.unwrap();
-    let reply = ask(&app.client.with_key(&key)).await;
+    let reply = send_chat(&app.client.with_key(&key)).await;
     assert_eq!((reply.status, reply.header("x-tokligence-tier")), (200, "partner"));
     assert_eq!(reply.header("x-tokligence-quota-remaining"), "970");
     let row = stores.postgres.sql(
@@ -87,30 +87,30 @@ async fn p2_layers_001_to_003_memory_then_redis_then_postgres_each_promoting_wha
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
     let client = new_key(&app, "app").await;
-    assert_eq!(ask(&client).await.status, 200);
+    assert_eq!(send_chat(&client).await.status, 200);
     // P2-LAYER-003: the key misses in Redis, hits in Postgres, and is promoted to both caches.
     assert_eq!((lookups(&client, "redis", "miss").await, lookups(&client, "sql", "hit").await), (1.0, 1.0));
-    until(async || stores.redis.keys().unwrap() == 1).await;
+    wait_until(async || stores.redis.keys().unwrap() == 1).await;
     // P2-LAYER-001: hot lookups stay in memory.
     for _ in 0..20 {
-        assert_eq!(ask(&client).await.status, 200);
+        assert_eq!(send_chat(&client).await.status, 200);
     }
     assert_eq!(lookups(&client, "lru", "hit").await, 20.0);
     assert_eq!((lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await), (0.0, 1.0));
     // P2-LAYER-002: a new process has nothing in memory, finds the key in Redis, and caches it.
     app.restart().await.unwrap();
     let client = app.client.with_key(client.key());
-    assert_eq!(ask(&client).await.status, 200);
-    assert_eq!(ask(&client).await.status, 200);
+    assert_eq!(send_chat(&client).await.status, 200);
+    assert_eq!(send_chat(&client).await.status, 200);
     let found = (lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await);
     assert_eq!((found, lookups(&client, "lru", "hit").await), ((1.0, 0.0), 1.0));
     // Redis restarts empty. Postgres serves the lookup, and the key is cached in Redis again.
     stores.redis.restart().unwrap();
     app.restart().await.unwrap();
     let client = app.client.with_key(client.key());
-    assert_eq!(ask(&client).await.status, 200);
+    assert_eq!(send_chat(&client).await.status, 200);
     assert_eq!(lookups(&client, "sql", "hit").await, 1.0);
-    until(async || stores.redis.keys().unwrap() == 1).await;
+    wait_until(async || stores.redis.keys().unwrap() == 1).await;
 }
 
 #[tokio::test]
@@ -118,18 +118,18 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     let mut stores = Stores::start();
     let app = stores.app().set("identity.degraded_mode", "fail_open").start().await.unwrap();
     let stranger = app.client.with_key(&format!("tok_{}", "a".repeat(43)));
-    assert_eq!(ask(&stranger).await.status, 401, "a store that answers does not know it");
+    assert_eq!(send_chat(&stranger).await.status, 401, "a store that answers does not know it");
     stores.kill();
-    let reply = ask(&stranger).await;
+    let reply = send_chat(&stranger).await;
     // The rejection from a moment ago may still be cached.
     assert!([200, 401].contains(&reply.status));
-    mode_is(&app.client, "identity_fail_open", 1.0).await;
+    wait_for_mode(&app.client, "identity_fail_open", 1.0).await;
     assert_eq!(status(&app.client, "/health/ready").await, 200);
 
     let before = lookups(&app.client, "mode", "fail_open").await;
     let mut passed = 0;
-    for client in strangers(&app.client, 100) {
-        let reply = client.chat(&sized("m", "x", 500)).await.unwrap();
+    for client in unknown_key_clients(&app.client, 100) {
+        let reply = client.chat(&sized_body("m", "x", 500)).await.unwrap();
         match reply.status {
             200 => {
                 passed += 1;
@@ -146,16 +146,17 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     for call in app.upstream.calls() {
         assert!(call.json()["max_tokens"].as_u64().unwrap() + prompt_tokens("x") <= 100, "{}", call.json());
     }
-    let large = sized("m", &"x".repeat(200), 400);
-    let rejected = retried(|| async { strangers(&app.client, 101)[100].chat(&large).await.unwrap() }).await;
+    let large = sized_body("m", &"x".repeat(200), 400);
+    let rejected =
+        retry_while_limited(|| async { unknown_key_clients(&app.client, 101)[100].chat(&large).await.unwrap() }).await;
     assert_eq!((rejected.status, rejected.error_code().as_str()), (400, "request_exceeds_limit"));
     assert!(app.gateway.log().contains("under the fail-open limits"));
     // The daily allowance is 1,000 tokens, or ten requests of 100 each. The upstream uses the full output limit.
     app.upstream.set(Reply::default().prompt_tokens(prompt_tokens("x")));
-    let one = &strangers(&app.client, 102)[101];
+    let one = &unknown_key_clients(&app.client, 102)[101];
     let mut served = 0;
     loop {
-        let reply = retried(|| async { one.chat(&sized("m", "x", 500)).await.unwrap() }).await;
+        let reply = retry_while_limited(|| async { one.chat(&sized_body("m", "x", 500)).await.unwrap() }).await;
         match reply.error_code().as_str() {
             "insufficient_quota" => break,
             _ => assert_eq!(reply.status, 200, "{}", reply.json()),
@@ -166,7 +167,7 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
 }
 
 /// Retries a request while the client's address exceeds its limit of ten requests per second.
-async fn retried<F: Future<Output = ChatReply>>(ask: impl Fn() -> F) -> ChatReply {
+async fn retry_while_limited<F: Future<Output = ChatReply>>(ask: impl Fn() -> F) -> ChatReply {
     loop {
         let reply = ask().await;
         if reply.status != 429 || reply.header("retry-after-ms").is_empty() || reply.header("x-should-retry") == "false"
@@ -182,16 +183,16 @@ async fn retried<F: Future<Output = ChatReply>>(ask: impl Fn() -> F) -> ChatRepl
 async fn p0_deg_002_and_p2_fail_002_without_stores_unknown_keys_get_503_and_empty_is_unready() {
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
-    assert_eq!(ask(&app.client).await.status, 200);
+    assert_eq!(send_chat(&app.client).await.status, 200);
     stores.kill();
-    for client in strangers(&app.client, 100) {
-        let reply = ask(&client).await;
+    for client in unknown_key_clients(&app.client, 100) {
+        let reply = send_chat(&client).await;
         assert_eq!(reply.status, 503, "{}", reply.json());
         assert!(reply.header("retry-after").parse::<u64>().unwrap() >= 1);
     }
     assert_eq!(lookups(&app.client, "mode", "fail_closed").await, 100.0);
-    mode_is(&app.client, "identity_fail_closed", 1.0).await;
-    assert_eq!(ask(&app.client).await.status, 200, "a known key still works");
+    wait_for_mode(&app.client, "identity_fail_closed", 1.0).await;
+    assert_eq!(send_chat(&app.client).await.status, 200, "a known key still works");
     assert_eq!(status(&app.client, "/health/ready").await, 200);
     // With nothing in memory and no snapshot, no key can be served.
     app.gateway.kill9().await.unwrap();
@@ -199,9 +200,9 @@ async fn p0_deg_002_and_p2_fail_002_without_stores_unknown_keys_get_503_and_empt
     app.restart().await.unwrap();
     assert_eq!(status(&app.client, "/health/ready").await, 503);
     assert_eq!(status(&app.client, "/health/live").await, 200);
-    assert_eq!(ask(&app.client).await.status, 503);
+    assert_eq!(send_chat(&app.client).await.status, 503);
     stores.postgres.restart().unwrap();
-    heals(&app.client).await;
+    wait_until_served(&app.client).await;
 }
 
 #[tokio::test]
@@ -210,30 +211,30 @@ async fn p1_snap_001_and_002_the_snapshot_serves_its_keys_with_a_warning_but_no_
     let mut app = stores.app().start().await.unwrap();
     let old = new_key(&app, "old").await;
     app.restart().await.unwrap();
-    refreshed(&app, 2.0).await;
+    wait_for_snapshot(&app, 2.0).await;
     // The next snapshot refresh is minutes away.
     let new = new_key(&app, "new").await;
     stores.kill();
     app.restart().await.unwrap();
     let old = app.client.with_key(old.key());
     let new = app.client.with_key(new.key());
-    let served = ask(&old).await;
+    let served = send_chat(&old).await;
     assert_eq!((served.status, served.header("x-tokligence-degraded")), (200, "identity_snapshot"));
     assert!(app.gateway.log().contains("authenticated a key from the local snapshot"));
     assert_eq!(lookups(&old, "snapshot", "hit").await, 1.0);
-    assert_eq!(ask(&new).await.status, 503);
+    assert_eq!(send_chat(&new).await.status, 503);
     stores.postgres.restart().unwrap();
-    heals(&new).await;
-    refreshed(&app, 3.0).await;
+    wait_until_served(&new).await;
+    wait_for_snapshot(&app, 3.0).await;
     let snapshot = std::fs::read(app.gateway.data_dir().join("keys.snapshot")).unwrap();
     assert!(!snapshot.windows(20).any(|window| window == &new.key().as_bytes()[12..32]));
 }
 
 /// Waits until the snapshot contains `keys` keys. Restarting the gateway takes a snapshot immediately.
-async fn refreshed(app: &TestApp, keys: f64) {
+async fn wait_for_snapshot(app: &TestApp, keys: f64) {
     let size = |metrics: &support::Metrics| metrics.get("tokligence_snapshot_cache_size", &[]);
     if size(&app.client.metrics().await.unwrap()) != Some(keys) {
-        app.client.metrics_until(PATIENCE, |metrics| size(metrics).is_some_and(|now| now >= keys)).await.unwrap();
+        app.client.metrics_until(TEST_TIMEOUT, |metrics| size(metrics).is_some_and(|now| now >= keys)).await.unwrap();
     }
 }
 
@@ -243,13 +244,13 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
     let app = stores.app().set("identity.cache_ttl_ms", 50).start().await.unwrap();
     let limited = app.client.create_key(&json!({ "name": "limited", "tokens_per_day": 3_000 })).await.unwrap();
     let limited = app.client.with_key(&limited);
-    assert_eq!(ask(&limited).await.status, 200);
-    let load = Lateness::watch();
+    assert_eq!(send_chat(&limited).await.status, 200);
+    let load = TimerLagMonitor::start();
     let mut slowest = Duration::ZERO;
     let mut usual = Duration::ZERO;
     let mut spent = 30;
     for _ in 0..16 {
-        let reply = ask(&limited).await;
+        let reply = send_chat(&limited).await;
         assert_eq!(reply.status, 200);
         usual = usual.max(reply.elapsed());
         spent += 30;
@@ -279,7 +280,7 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
             slowest_admin = slowest_admin.max(clock::elapsed_since(asked_us));
         }
         for _ in 0..8 {
-            let reply = ask(&limited).await;
+            let reply = send_chat(&limited).await;
             spent += 30;
             assert_eq!(
                 (reply.status, reply.header("x-tokligence-quota-remaining")),
@@ -300,14 +301,14 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
             (false, _) => {}
         }
         let started_us = clock::boot_us();
-        let fresh = healed(&app, fault).await;
+        let fresh = create_key_after_recovery(&app, fault).await;
         slowest_to_heal = slowest_to_heal.max(clock::elapsed_since(started_us));
-        assert!(slowest_to_heal < HEALED_MAX, "{fault} healed in {slowest_to_heal:?}");
-        assert_eq!(ask(&fresh).await.status, 200, "{fault}");
+        assert!(slowest_to_heal < RECOVERY_MAX, "{fault} healed in {slowest_to_heal:?}");
+        assert_eq!(send_chat(&fresh).await.status, 200, "{fault}");
     }
     let waited = app.client.metrics().await.unwrap().get("tokligence_key_store_wait_ms_max", &[]).unwrap();
     let waited = Duration::from_secs_f64(waited / 1_000.0);
-    let late = load.worst();
+    let late = load.max_lag();
     report(&format!(
         "stores that die or hang: the longest wait of a request for them {waited:?}; the slowest request {slowest:?} ({usual:?} \
          while they are up), of an admin {slowest_admin:?}; healed in {slowest_to_heal:?}; timers were {late:?} late"
@@ -317,12 +318,12 @@ async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatica
         slowest.max(slowest_admin) < STORE_WAIT_MAX + usual + late,
         "timing bound missed: {slowest:?}, {slowest_admin:?}"
     );
-    let stranger = &strangers(&app.client, 1)[0];
-    assert_eq!(ask(stranger).await.status, 401);
+    let stranger = &unknown_key_clients(&app.client, 1)[0];
+    assert_eq!(send_chat(stranger).await.status, 401);
 }
 
 /// Creates a key as soon as the stores accept one again, which proves that they have recovered.
-async fn healed(app: &TestApp, fault: &str) -> GatewayClient {
+async fn create_key_after_recovery(app: &TestApp, fault: &str) -> GatewayClient {
     let name = fault.replace(' ', "-");
     let create = async {
         loop {
@@ -332,14 +333,14 @@ async fn healed(app: &TestApp, fault: &str) -> GatewayClient {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, create).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, create).await.unwrap()
 }
 
 /// Waits until the client's key is served again.
-async fn heals(client: &GatewayClient) {
+async fn wait_until_served(client: &GatewayClient) {
     let started_us = clock::boot_us();
-    while ask(client).await.status != 200 {
-        assert!(clock::elapsed_since(started_us) < HEALED_MAX, "not healed");
+    while send_chat(client).await.status != 200 {
+        assert!(clock::elapsed_since(started_us) < RECOVERY_MAX, "not healed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -349,23 +350,23 @@ async fn after_restoring_an_older_dump_newer_keys_get_401_and_revocations_persis
     let stores = Stores::start();
     let app = stores.app().set("identity.cache_ttl_ms", 100).start().await.unwrap();
     let revoked = new_key(&app, "revoked").await;
-    assert_eq!(ask(&revoked).await.status, 200);
+    assert_eq!(send_chat(&revoked).await.status, 200);
     let dump = stores.postgres.dump("gateway").unwrap();
     let since = new_key(&app, "since").await;
-    assert_eq!(ask(&since).await.status, 200);
+    assert_eq!(send_chat(&since).await.status, 200);
     assert_eq!(app.client.admin(Method::DELETE, "/keys/revoked", None).await.unwrap().0, 200);
     stores.postgres.restore("gateway", &dump).unwrap();
     let started_us = clock::boot_us();
-    while ask(&since).await.status != 401 {
-        assert!(clock::elapsed_since(started_us) < HEALED_MAX, "a key that no store knows is still served");
+    while send_chat(&since).await.status != 401 {
+        assert!(clock::elapsed_since(started_us) < RECOVERY_MAX, "a key that no store knows is still served");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let alive =
         stores.postgres.sql("gateway", "SELECT count(*) FROM api_keys WHERE name = 'revoked' AND revoked_at IS NULL");
     assert_eq!(alive.unwrap(), "1", "the key is active in the dump");
-    let rejected = ask(&revoked).await;
+    let rejected = send_chat(&revoked).await;
     assert_eq!((rejected.status, rejected.error_code().as_str()), (401, "invalid_api_key"));
-    assert_eq!(ask(&app.client).await.status, 200);
+    assert_eq!(send_chat(&app.client).await.status, 200);
 }
 
 #[tokio::test]
@@ -373,13 +374,13 @@ async fn a_gateway_starts_without_postgres_and_serves_known_keys() {
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
     app.restart().await.unwrap();
-    refreshed(&app, 1.0).await;
+    wait_for_snapshot(&app, 1.0).await;
     let mut gateway = app.gateway;
     let key = app.client.key().to_owned();
     stores.kill();
     gateway.restart().await.unwrap();
     let client = GatewayClient::new(&gateway.base_url(), &key, &gateway.admin_key().unwrap());
-    assert_eq!(ask(&client).await.status, 200);
+    assert_eq!(send_chat(&client).await.status, 200);
 }
 
 #[tokio::test]
@@ -388,11 +389,11 @@ async fn a_node_with_known_keys_starts_while_its_database_is_read_only() {
     let url = server.create("gateway").unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", url);
     let mut app = app.set("identity.snapshot_refresh_ms", 100).start().await.unwrap();
-    assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    crate::rig::until(async || app.gateway.data_dir().join("keys.snapshot").exists()).await;
+    assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
+    crate::rig::wait_until(async || app.gateway.data_dir().join("keys.snapshot").exists()).await;
     server.sql("postgres", "ALTER DATABASE gateway SET default_transaction_read_only = on").unwrap();
     app.restart().await.unwrap();
-    assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     server.sql("postgres", "ALTER DATABASE gateway RESET default_transaction_read_only").unwrap();
 }
 
@@ -403,11 +404,11 @@ async fn a_node_with_known_keys_starts_with_a_wrong_database_password() {
     let url = server.set_owner("gateway", "app", "first-password").unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", url);
     let mut app = app.set("identity.snapshot_refresh_ms", 100).start().await.unwrap();
-    assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    refreshed(&app, 1.0).await;
+    assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
+    wait_for_snapshot(&app, 1.0).await;
     server.sql("postgres", "ALTER ROLE app PASSWORD 'second'").unwrap();
     app.restart().await.unwrap();
-    assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    crate::rig::until(async || app.gateway.log().contains("password authentication failed")).await;
+    assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
+    crate::rig::wait_until(async || app.gateway.log().contains("password authentication failed")).await;
     assert!(!app.gateway.log().contains("first-password"));
 }

@@ -1,7 +1,7 @@
 //! Tests that a client receives keepalive pings while the upstream is silent, followed by the response, the response of
 //! a retry, or an error.
 
-use crate::rig::{PATIENCE, app};
+use crate::rig::{TEST_TIMEOUT, app};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use support::{Reply, TestApp, Upstream};
@@ -39,11 +39,11 @@ async fn open(app: &TestApp, client: &str) -> Response {
         ),
     };
     let sent = app.client.request(Method::POST, path).json(&body).send();
-    tokio::time::timeout(PATIENCE, sent).await.expect("a head comes before the upstream answers").unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, sent).await.expect("a head comes before the upstream answers").unwrap()
 }
 
 /// Reads the first chunk, which must be a ping. Then releases the upstreams and returns the rest of the stream.
-async fn rest(mut response: Response, ping: &str, upstreams: &[&Upstream]) -> String {
+async fn read_after_ping(mut response: Response, ping: &str, upstreams: &[&Upstream]) -> String {
     assert_eq!(response.status(), 200);
     assert!(response.headers()["content-type"].to_str().unwrap().starts_with("text/event-stream"));
     assert!(response.headers().contains_key("x-request-id"));
@@ -59,7 +59,7 @@ async fn a_client_receives_keepalives_before_a_slow_upstream_responds() {
     upstream.set(Reply::tokens(2).held());
     let app = start(&[&upstream]).await;
     for (client, ping) in DIALECTS {
-        let received = rest(open(&app, client).await, ping, &[&upstream]).await;
+        let received = read_after_ping(open(&app, client).await, ping, &[&upstream]).await;
         assert!(received.contains("word"), "{client}: {received}");
     }
 }
@@ -77,7 +77,7 @@ async fn a_failure_after_the_headers_are_sent_is_retried_on_another_target() {
         let response = open(&app, client).await;
         let (first_tried, spare) = if one.stats().in_flight > 0 { (&one, &other) } else { (&other, &one) };
         spare.set(Reply::tokens(2));
-        let received = rest(response, ping, &[first_tried]).await;
+        let received = read_after_ping(response, ping, &[first_tried]).await;
         assert!(received.contains("word"), "{client}: {received}");
         assert!(!received.contains("error\":{"), "{client}: {received}");
     }
@@ -89,7 +89,7 @@ async fn a_failure_after_the_headers_are_sent_is_reported_in_the_client_dialect(
     upstream.set(Reply::status(503).held());
     let app = start(&[&upstream]).await;
     for (client, ping) in DIALECTS {
-        let received = rest(open(&app, client).await, ping, &[&upstream]).await;
+        let received = read_after_ping(open(&app, client).await, ping, &[&upstream]).await;
         let event = received.lines().rev().find_map(|line| line.strip_prefix("data: "));
         let event: Value = serde_json::from_str(event.unwrap_or_default()).unwrap_or_default();
         assert!(event["error"]["message"].is_string(), "{client}: {received}");

@@ -3,7 +3,7 @@
 //! Each event is forwarded immediately, in constant memory, and no faster than the client reads. A client that
 //! disconnects closes its upstream request.
 
-use crate::rig::{PATIENCE, app, report};
+use crate::rig::{TEST_TIMEOUT, app, report};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const PAIRS: [(&str, &str); 5] = [
     ("gemini", "responses"),
     ("responses", "openai"),
 ];
-const GONE_MAX_US: u64 = 100_000;
+const CLOSE_MAX_US: u64 = 100_000;
 const TRIES: usize = 20;
 
 async fn start(script: impl Into<Script>) -> TestApp {
@@ -59,7 +59,7 @@ async fn open(app: &TestApp, client: &str, upstream: &str, tokens: u64) -> Respo
 }
 
 /// Reads until `count` words have arrived. Returns false if the stream ends first.
-async fn words(response: &mut Response, count: usize) -> bool {
+async fn read_words(response: &mut Response, count: usize) -> bool {
     let mut text = String::new();
     while text.matches("\"word ").count() < count {
         match response.chunk().await {
@@ -75,7 +75,7 @@ async fn an_event_is_forwarded_before_the_next_one_arrives() {
     let app = start(Reply { act: ReplyAction::HangAfter { chunks: 1 }, ..Reply::tokens(9) }).await;
     for (client, upstream) in PAIRS {
         let mut response = open(&app, client, upstream, 50).await;
-        let arrived = tokio::time::timeout(PATIENCE, words(&mut response, 1)).await;
+        let arrived = tokio::time::timeout(TEST_TIMEOUT, read_words(&mut response, 1)).await;
         assert_eq!(arrived, Ok(true), "{client} {upstream}");
     }
 }
@@ -89,7 +89,7 @@ async fn events_are_forwarded_without_nagle_delays() {
         for _ in 0..TRIES {
             let started = boot_us();
             let mut response = open(&app, client, upstream, 50).await;
-            assert!(words(&mut response, 30).await, "{client} {upstream}");
+            assert!(read_words(&mut response, 30).await, "{client} {upstream}");
             fastest_us = fastest_us.min(boot_us() - started);
             if fastest_us < 900_000 {
                 break;
@@ -107,17 +107,17 @@ async fn a_client_disconnect_closes_the_upstream_immediately() {
         for _ in 0..TRIES {
             app.upstream.clear();
             let mut response = open(&app, client, upstream, 10_000).await;
-            assert!(words(&mut response, 2).await);
+            assert!(read_words(&mut response, 2).await);
             let gone = boot_us();
             drop(response);
             app.upstream.wait_ended(1).await;
             let closed = app.upstream.calls()[0].closed_early_at.expect("the upstream was closed early");
             fastest_us = fastest_us.min(closed.saturating_sub(gone));
-            if fastest_us < GONE_MAX_US {
+            if fastest_us < CLOSE_MAX_US {
                 break;
             }
         }
-        assert!(fastest_us < GONE_MAX_US, "{client} {upstream}: {fastest_us} us");
+        assert!(fastest_us < CLOSE_MAX_US, "{client} {upstream}: {fastest_us} us");
     }
 }
 

@@ -1,20 +1,20 @@
 //! Tests edge cases of marketplace suppliers: trials by the marketplace itself, interrupted responses, and which target
 //! serves when no supplier may be called.
 
-use crate::command::done;
-use crate::market::{Seller, asks, buyers, market, served, settled};
-use crate::rig::until;
+use crate::command::cli_json;
+use crate::market::{Seller, chat_until_served, llama_body, start_buyers, start_market, wait_for_settled};
+use crate::rig::wait_until;
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::{MarketplaceProcess, Recorder, Reply};
 
 #[tokio::test]
 async fn a_supplier_is_tested_against_its_declared_reference() {
-    let market = market().await;
-    let standard = Seller::beside(&market, "standard", 4.0, 8, "").await;
+    let market = start_market().await;
+    let standard = Seller::start_with_reference(&market, "standard", 4.0, 8, "").await;
     let reference = standard.gateway.base_url();
-    let honest = Seller::beside(&market, "honest", 4.0, 8, &reference).await;
-    let greedy = Seller::beside(&market, "greedy", 4.0, 8, &reference).await;
+    let honest = Seller::start_with_reference(&market, "honest", 4.0, 8, &reference).await;
+    let greedy = Seller::start_with_reference(&market, "greedy", 4.0, 8, &reference).await;
     let call = ("c1".to_owned(), "add".to_owned(), r#"{"a":1,"b":2}"#.to_owned());
     let right = Reply { tools: vec![call], ..Reply::tokens(20).prompt_tokens(100) };
     standard.upstream.set(right.clone());
@@ -28,7 +28,7 @@ async fn a_supplier_is_tested_against_its_declared_reference() {
     let credit = json!({ "user_id": "trials", "usd": 900, "reference": "trials" });
     market.request("POST", "/admin/credit", None, credit).await.unwrap();
     let is_compared = async |seller: &Seller| trials(seller).await["compared"].as_u64().is_some_and(|count| count >= 5);
-    until(async || is_compared(&honest).await && is_compared(&greedy).await).await;
+    wait_until(async || is_compared(&honest).await && is_compared(&greedy).await).await;
     let honest_ones = trials(&honest).await;
     let greedy_ones = trials(&greedy).await;
     let count = |trials: &Value, field: &str| trials[field].as_u64().unwrap();
@@ -45,7 +45,7 @@ async fn a_supplier_is_tested_against_its_declared_reference() {
 
     // Trials are paid for like any other request.
     let paid = async || market.request("GET", "/admin/books", None, Value::Null).await.unwrap();
-    until(async || paid().await["commission_nano_usd"].as_u64().unwrap() > 0).await;
+    wait_until(async || paid().await["commission_nano_usd"].as_u64().unwrap() > 0).await;
     let books = paid().await;
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
 }
@@ -59,18 +59,18 @@ async fn listed_offer(market: &MarketplaceProcess, seller: &Seller) -> Value {
 
 #[tokio::test]
 async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;
+    let seller = Seller::start_with_reference(&market, "seller", 8.0, 8, "").await;
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 0).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    let cluster = start_buyers(&recorder, &key, 0).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
     for client in &cluster.clients {
-        served(client, "first").await;
+        chat_until_served(client, "first").await;
     }
     seller.upstream.set(Reply { chunk_delay_ms: 30, ..Reply::tokens(600).prompt_tokens(100) });
     for number in 0..4 {
-        let mut body = asks("a long story");
+        let mut body = llama_body("a long story");
         body["stream"] = true.into();
         let mut stream = cluster.clients[number % 3].open_stream(&body, &[]).await.unwrap();
         assert_eq!(stream.status(), 200);
@@ -79,7 +79,7 @@ async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read(
         }
         drop(stream);
     }
-    let rows = settled(&market, &key, 7).await;
+    let rows = wait_for_settled(&market, &key, 7).await;
     for row in &rows {
         let state = row["state"].as_str().unwrap();
         assert!(["paid", "cut"].contains(&state) && row["cost_nano_usd"].as_u64().unwrap() > 0, "{rows:?}");
@@ -89,14 +89,14 @@ async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read(
 /// P3-RATE-001 rejects requests for models that only suppliers serve. A model's own targets keep serving.
 #[tokio::test]
 async fn other_targets_serve_a_model_once_the_daily_supplier_limit_is_reached() {
-    let market = market().await;
+    let market = start_market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
-    let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;
+    let seller = Seller::start_with_reference(&market, "seller", 8.0, 8, "").await;
     let recorder = Recorder::start(market.address()).await.unwrap();
-    let cluster = buyers(&recorder, &key, 2).await;
-    done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
-    served(&cluster.clients[0], "first").await;
-    let mut body = asks("x");
+    let cluster = start_buyers(&recorder, &key, 2).await;
+    cli_json(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
+    chat_until_served(&cluster.clients[0], "first").await;
+    let mut body = llama_body("x");
     body["model"] = "both".into();
     for number in 0..4 {
         let reply = cluster.clients[number % 3].chat(&body).await.unwrap();
@@ -104,5 +104,5 @@ async fn other_targets_serve_a_model_once_the_daily_supplier_limit_is_reached() 
         assert_eq!(reply.header("x-tokligence-provider").starts_with("marketplace/"), number == 0, "{number}");
     }
     assert_eq!(seller.upstream.stats().requests, 2);
-    assert_eq!(cluster.clients[0].chat(&asks("x")).await.unwrap().status, 429);
+    assert_eq!(cluster.clients[0].chat(&llama_body("x")).await.unwrap().status, 429);
 }

@@ -1,8 +1,8 @@
 //! Tests rotating provider API keys under traffic. A new key is tested first and applied on all nodes together, with
 //! the previous key as a fallback.
 
-use crate::command::{command, done, gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, until};
+use crate::command::{cli_json, command, gateway, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT, app, wait_until};
 use reqwest::Method;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -20,8 +20,8 @@ const BAD: &str = "sk-provider-bad-0123456789";
 /// A fake provider that accepts only valid keys, and records the key of each chat request.
 struct Provider {
     url: String,
-    good: Arc<Mutex<BTreeSet<&'static str>>>,
-    seen: Arc<Mutex<Vec<String>>>,
+    valid_keys: Arc<Mutex<BTreeSet<&'static str>>>,
+    received_keys: Arc<Mutex<Vec<String>>>,
 }
 
 impl Provider {
@@ -34,24 +34,24 @@ impl Provider {
         let notes = seen.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, keys.clone(), notes.clone()));
+                tokio::spawn(respond(stream, keys.clone(), notes.clone()));
             }
         });
-        Self { url, good, seen }
+        Self { url, valid_keys: good, received_keys: seen }
     }
 
-    fn takes(&self, keys: &[&'static str]) {
-        *self.good.lock().unwrap() = keys.iter().copied().collect();
+    fn set_valid_keys(&self, keys: &[&'static str]) {
+        *self.valid_keys.lock().unwrap() = keys.iter().copied().collect();
     }
 
     /// Returns the keys of the requests received since the last call.
-    fn asked_with(&self) -> Vec<String> {
-        std::mem::take(&mut *self.seen.lock().unwrap())
+    fn take_received_keys(&self) -> Vec<String> {
+        std::mem::take(&mut *self.received_keys.lock().unwrap())
     }
 }
 
 /// Responds to one request and closes the connection.
-async fn answer(stream: TcpStream, valid_keys: Arc<Mutex<BTreeSet<&'static str>>>, seen: Arc<Mutex<Vec<String>>>) {
+async fn respond(stream: TcpStream, valid_keys: Arc<Mutex<BTreeSet<&'static str>>>, seen: Arc<Mutex<Vec<String>>>) {
     let mut stream = BufStream::new(stream);
     let mut first = String::new();
     let mut key = String::new();
@@ -88,19 +88,19 @@ async fn answer(stream: TcpStream, valid_keys: Arc<Mutex<BTreeSet<&'static str>>
     stream.flush().await.unwrap();
 }
 
-async fn status(client: &GatewayClient) -> u16 {
+async fn chat_status(client: &GatewayClient) -> u16 {
     client.chat(&chat_body("m", "hello", 20)).await.unwrap().status
 }
 
 /// Runs `gateway target key set` with `key` on its standard input.
-async fn set(node: &GatewayProcess, key: &str, args: &[&str]) -> Output {
+async fn set_key(node: &GatewayProcess, key: &str, args: &[&str]) -> Output {
     let endpoint = node.base_url();
     let admin_key = node.admin_key().unwrap();
     let args = [&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key], args].concat();
     let mut running =
         command(&args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     running.stdin.take().unwrap().write_all(format!("{key}\n").as_bytes()).await.unwrap();
-    tokio::time::timeout(PATIENCE, running.wait_with_output()).await.unwrap().unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, running.wait_with_output()).await.unwrap().unwrap()
 }
 
 /// Returns the IDs of the nodes that call `m` with the key that was set.
@@ -120,53 +120,54 @@ async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones(
         .await
         .unwrap();
     for client in &cluster.clients {
-        assert_eq!(status(client).await, 200);
+        assert_eq!(chat_status(client).await, 200);
     }
-    assert_eq!(provider.asked_with(), [ONE; 3]);
+    assert_eq!(provider.take_received_keys(), [ONE; 3]);
 
-    let rejected = set(&cluster.nodes[0], BAD, &[]).await;
-    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
+    let rejected = set_key(&cluster.nodes[0], BAD, &[]).await;
+    assert_eq!(rejected.status.code(), Some(1), "{}", output_text(&rejected));
     assert!(
-        said(&rejected).contains("rejected the API key for target \"m\" with status 401. No changes were saved."),
+        output_text(&rejected)
+            .contains("rejected the API key for target \"m\" with status 401. No changes were saved."),
         "{}",
-        said(&rejected)
+        output_text(&rejected)
     );
-    assert_eq!(done(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], Value::Array(Vec::new()));
+    assert_eq!(cli_json(&cluster.nodes[0], &["target", "key", "list"]).await["target_keys"], Value::Array(Vec::new()));
 
     cluster.nodes[2].kill9().await.unwrap();
-    let took = set(&cluster.nodes[0], TWO, &["--output", "json"]).await;
-    assert_eq!(took.status.code(), Some(0), "{}", said(&took));
+    let took = set_key(&cluster.nodes[0], TWO, &["--output", "json"]).await;
+    assert_eq!(took.status.code(), Some(0), "{}", output_text(&took));
     let took: Value = serde_json::from_slice(&took.stdout).unwrap();
     assert_eq!((&took["tested"], nodes(&took)), (&Value::Bool(true), vec![1, 2]), "{took}");
     for client in &cluster.clients[..2] {
-        assert_eq!(status(client).await, 200);
+        assert_eq!(chat_status(client).await, 200);
     }
-    assert_eq!(provider.asked_with(), [TWO; 2]);
+    assert_eq!(provider.take_received_keys(), [TWO; 2]);
 
     // Node 3 gets the key when it rejoins, and node 2 reloads the key from its own disk.
     cluster.restart(3).await.unwrap();
     cluster.restart(2).await.unwrap();
     for client in &cluster.clients[1..] {
-        assert_eq!(status(client).await, 200);
+        assert_eq!(chat_status(client).await, 200);
     }
-    assert_eq!(provider.asked_with(), [TWO; 2]);
-    let listed = done(&cluster.nodes[2], &["target", "key", "list"]).await;
+    assert_eq!(provider.take_received_keys(), [TWO; 2]);
+    let listed = cli_json(&cluster.nodes[2], &["target", "key", "list"]).await;
     assert_eq!(nodes(&listed), [1, 2, 3], "{listed}");
 
-    let unset = done(&cluster.nodes[1], &["target", "key", "unset", "m"]).await;
+    let unset = cli_json(&cluster.nodes[1], &["target", "key", "unset", "m"]).await;
     assert_eq!(
         (&unset["target_keys"][0]["source"], nodes(&unset)),
         (&"configuration".into(), vec![1, 2, 3]),
         "{unset}"
     );
     for client in &cluster.clients {
-        assert_eq!(status(client).await, 200);
+        assert_eq!(chat_status(client).await, 200);
     }
-    assert_eq!(provider.asked_with(), [ONE; 3]);
-    nobody_tells_a_key(&cluster.clients[0], &cluster.nodes).await;
+    assert_eq!(provider.take_received_keys(), [ONE; 3]);
+    assert_keys_not_leaked(&cluster.clients[0], &cluster.nodes).await;
 }
 
-async fn nobody_tells_a_key(client: &GatewayClient, nodes: &[GatewayProcess]) {
+async fn assert_keys_not_leaked(client: &GatewayClient, nodes: &[GatewayProcess]) {
     let mut outputs: Vec<String> = nodes.iter().map(GatewayProcess::log).collect();
     let root = client.with_key(client.admin_key());
     for path in ["audit", "events?last=100", "cluster/backup", "target-keys", "circuits"] {
@@ -185,13 +186,13 @@ async fn the_previous_key_is_used_when_the_provider_rejects_the_new_one() {
     let provider = Provider::start(&[ONE, TWO]).await;
     let url = provider.url.clone();
     let mut app = app().pool("m", move |pool| pool.set("base_url", url).set("api_key", ONE)).start().await.unwrap();
-    assert_eq!(set(&app.gateway, TWO, &[]).await.status.code(), Some(0));
-    provider.takes(&[ONE]);
-    assert_eq!(status(&app.client).await, 200);
-    assert_eq!(provider.asked_with(), [TWO, ONE]);
+    assert_eq!(set_key(&app.gateway, TWO, &[]).await.status.code(), Some(0));
+    provider.set_valid_keys(&[ONE]);
+    assert_eq!(chat_status(&app.client).await, 200);
+    assert_eq!(provider.take_received_keys(), [TWO, ONE]);
     let log = app.gateway.log();
     assert!(log.contains("using the previous key"), "{log}");
-    provider.takes(&[]);
+    provider.set_valid_keys(&[]);
     let rejected = app.client.chat(&chat_body("m", "hello", 20)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (502, "upstream_key_refused"));
 
@@ -204,11 +205,11 @@ async fn the_previous_key_is_used_when_the_provider_rejects_the_new_one() {
     assert!(text.contains(ONE));
     std::fs::write(&file, format!("{start}\"until_us\":1{rest}")).unwrap();
     app.restart().await.unwrap();
-    until(async || !std::fs::read_to_string(&file).unwrap().contains(ONE)).await;
-    provider.takes(&[ONE]);
-    provider.asked_with();
-    assert_eq!(status(&app.client).await, 502);
-    assert_eq!(provider.asked_with(), [TWO]);
+    wait_until(async || !std::fs::read_to_string(&file).unwrap().contains(ONE)).await;
+    provider.set_valid_keys(&[ONE]);
+    provider.take_received_keys();
+    assert_eq!(chat_status(&app.client).await, 502);
+    assert_eq!(provider.take_received_keys(), [TWO]);
 }
 
 #[tokio::test]
@@ -217,33 +218,37 @@ async fn a_valid_key_closes_the_circuit_and_a_newly_configured_key_takes_effect(
     let url = provider.url.clone();
     let app = app().pool("m", move |pool| pool.set("base_url", url).set("api_key", ONE));
     let mut app = app.set("circuit.failures", 1).set("circuit.open_ms", 600_000).start().await.unwrap();
-    assert_eq!(status(&app.client).await, 502);
+    assert_eq!(chat_status(&app.client).await, 502);
     let state = async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1["state"].clone();
-    until(async || state().await == "open").await;
-    assert_eq!(status(&app.client).await, 503);
-    assert_eq!(set(&app.gateway, TWO, &[]).await.status.code(), Some(0));
-    assert_eq!(status(&app.client).await, 200);
+    wait_until(async || state().await == "open").await;
+    assert_eq!(chat_status(&app.client).await, 503);
+    assert_eq!(set_key(&app.gateway, TWO, &[]).await.status.code(), Some(0));
+    assert_eq!(chat_status(&app.client).await, 200);
 
     // A restart keeps the key that was set, but a new key in the configuration file replaces it.
     app.restart().await.unwrap();
-    assert_eq!(status(&app.client).await, 200);
-    provider.takes(&[BAD]);
-    provider.asked_with();
+    assert_eq!(chat_status(&app.client).await, 200);
+    provider.set_valid_keys(&[BAD]);
+    provider.take_received_keys();
     let config = app.gateway.config().unwrap().clone().set("provider.local.m.api_key", BAD);
     app.gateway.set_config(config);
     app.restart().await.unwrap();
-    assert_eq!(status(&app.client).await, 200);
-    assert_eq!(provider.asked_with(), [BAD]);
+    assert_eq!(chat_status(&app.client).await, 200);
+    assert_eq!(provider.take_received_keys(), [BAD]);
     let listed = gateway(&app.gateway, &["target", "key", "list"]).await;
-    assert!(said(&listed).contains("uses a newer key from its configuration file"), "{}", said(&listed));
+    assert!(output_text(&listed).contains("uses a newer key from its configuration file"), "{}", output_text(&listed));
 }
 
 #[tokio::test]
 async fn an_untestable_key_is_accepted_when_requested() {
     let app = app().pool("m", |pool| pool.set("base_url", "http://127.0.0.1:9/v1")).start().await.unwrap();
-    let rejected = set(&app.gateway, TWO, &[]).await;
+    let rejected = set_key(&app.gateway, TWO, &[]).await;
     assert_eq!(rejected.status.code(), Some(1));
-    assert!(said(&rejected).contains("the provider is unreachable"), "{}", said(&rejected));
-    let taken = set(&app.gateway, TWO, &["--untested"]).await;
-    assert!(taken.status.success() && said(&taken).contains("the test was skipped on request"), "{}", said(&taken));
+    assert!(output_text(&rejected).contains("the provider is unreachable"), "{}", output_text(&rejected));
+    let taken = set_key(&app.gateway, TWO, &["--untested"]).await;
+    assert!(
+        taken.status.success() && output_text(&taken).contains("the test was skipped on request"),
+        "{}",
+        output_text(&taken)
+    );
 }

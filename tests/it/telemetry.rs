@@ -1,7 +1,7 @@
 //! Tests that no telemetry is sent to the gateway's developers unless an operator has opted in.
 
-use crate::command::{gateway, said};
-use crate::rig::{GATEWAYD, app, sized};
+use crate::command::{gateway, output_text};
+use crate::rig::{GATEWAYD, app, sized_body};
 use serde_json::{Value, json};
 use std::time::Duration;
 use support::{ClusterBuilder, Hook};
@@ -12,9 +12,9 @@ async fn p3_priv_001_no_telemetry_is_sent_by_default_or_without_consent() {
     for (enabled, consent) in [(false, "1"), (true, ""), (true, "0")] {
         let app = app().pool("m", |pool| pool).set("telemetry.base_url", hook.url()).set("telemetry.enabled", enabled);
         let app = app.set("telemetry.consent", consent).start().await.unwrap();
-        assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+        assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
         let shown = gateway(&app.gateway, &["telemetry", "show"]).await;
-        assert!(said(&shown).starts_with("Telemetry is off: "), "{}", said(&shown));
+        assert!(output_text(&shown).starts_with("Telemetry is off: "), "{}", output_text(&shown));
         // Check that nothing is sent during this time.
         tokio::time::sleep(Duration::from_millis(300)).await;
     }

@@ -1,6 +1,8 @@
 //! Tests per-key limits: tokens per day, requests per second and concurrency. Requests never queue for these limits.
 
-use crate::rig::{app, begin, client_with, idle, prompt_tokens, replies, row_of, sized, usage_rows};
+use crate::rig::{
+    app, client_with, join_replies, prompt_tokens, sized_body, spawn_chat, usage_row_for, usage_rows, wait_until_idle,
+};
 use serde_json::json;
 use std::time::Duration;
 use support::{ChatReply, Reply, clock};
@@ -19,22 +21,22 @@ async fn p0_tok_002_a_request_over_the_daily_quota_is_rejected_and_spends_nothin
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
     let client = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
-    assert_eq!(client.chat(&sized("m", "x", 950)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 950)).await.unwrap().status, 200);
 
-    let passes = client.chat(&sized("m", "x", 30)).await.unwrap();
+    let passes = client.chat(&sized_body("m", "x", 30)).await.unwrap();
     assert_eq!((passes.status, passes.header("x-tokligence-quota-remaining")), (200, "20"));
-    assert_out_of_quota(&client.chat(&sized("m", "x", 30)).await.unwrap());
-    assert_out_of_quota(&client.chat(&sized("m", "x", 21)).await.unwrap());
+    assert_out_of_quota(&client.chat(&sized_body("m", "x", 30)).await.unwrap());
+    assert_out_of_quota(&client.chat(&sized_body("m", "x", 21)).await.unwrap());
     assert_eq!(app.upstream.stats().requests, 2);
 
     // The rejected requests spent nothing, so all 20 tokens remain.
-    let last = client.chat(&sized("m", "x", 20)).await.unwrap();
+    let last = client.chat(&sized_body("m", "x", 20)).await.unwrap();
     assert_eq!((last.status, last.header("x-tokligence-quota-remaining")), (200, "0"));
     let rows = usage_rows(&app.client, 3).await;
     let charged: u64 = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).sum();
     assert_eq!((rows.len(), charged), (3, 1_000));
     // Another key has a separate daily quota.
-    assert_eq!(app.client.chat(&sized("m", "x", 30)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "x", 30)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
@@ -43,12 +45,12 @@ async fn unused_reservations_are_refunded_to_the_daily_quota() {
     let client = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
     // Each request reserves 900 tokens but uses only 10, so all are admitted when sent one after another.
     for _ in 0..10 {
-        let reply = client.chat(&sized("m", "x", 900)).await.unwrap();
+        let reply = client.chat(&sized_body("m", "x", 900)).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
-        assert_eq!(row_of(&client, reply.header("x-request-id")).await["charged_tokens"], 10);
+        assert_eq!(usage_row_for(&client, reply.header("x-request-id")).await["charged_tokens"], 10);
     }
-    assert_out_of_quota(&client.chat(&sized("m", "x", 901)).await.unwrap());
-    assert_eq!(client.chat(&sized("m", "x", 900)).await.unwrap().status, 200);
+    assert_out_of_quota(&client.chat(&sized_body("m", "x", 901)).await.unwrap());
+    assert_eq!(client.chat(&sized_body("m", "x", 900)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
@@ -56,15 +58,15 @@ async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_reje
     let app = app().pool("m", |pool| pool.concurrent(100)).start().await.unwrap();
     let limited = client_with(&app, json!({"name": "ten", "rps": 10, "burst_requests": 10})).await;
     // Warm up the connections and the other key before timing starts.
-    assert_eq!(app.client.chat(&sized("m", "warm", 100)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "warm", 100)).await.unwrap().status, 200);
     app.upstream.clear();
     let started = tokio::time::Instant::now();
     let mut pending = Vec::new();
     for i in 0..60_u32 {
         tokio::time::sleep_until(started + Duration::from_secs(2) * i / 60).await;
-        pending.push(begin(&limited, sized("m", &format!("{i}"), 100), &[]));
+        pending.push(spawn_chat(&limited, sized_body("m", &format!("{i}"), 100), &[]));
     }
-    let replies = replies(pending).await;
+    let replies = join_replies(pending).await;
     let (passed, rejected): (Vec<_>, Vec<_>) = replies.iter().partition(|reply| reply.status == 200);
     assert!((29..=30).contains(&passed.len()), "{} passed", passed.len());
     for reply in rejected {
@@ -79,42 +81,42 @@ async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_reje
     assert_eq!(metrics.sum("tokligence_admissions_total", &[("path", "queued")]), 0.0);
     // No other scope is affected.
     let other = client_with(&app, json!({"name": "other", "rps": 10, "burst_requests": 10})).await;
-    let ten = (0..10).map(|i| begin(&other, sized("m", &format!("other {i}"), 100), &[])).collect();
-    assert!(crate::rig::replies(ten).await.iter().all(|reply| reply.status == 200));
-    idle(&app.client).await;
+    let ten = (0..10).map(|i| spawn_chat(&other, sized_body("m", &format!("other {i}"), 100), &[])).collect();
+    assert!(crate::rig::join_replies(ten).await.iter().all(|reply| reply.status == 200));
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_released() {
     let app = app().pool("m", |pool| pool.concurrent(100)).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "two", "concurrency": 2})).await;
-    let two: Vec<_> = (0..2).map(|i| begin(&client, sized("m", &format!("{i}"), 100), &[])).collect();
+    let two: Vec<_> = (0..2).map(|i| spawn_chat(&client, sized_body("m", &format!("{i}"), 100), &[])).collect();
     app.upstream.wait_in_flight(2).await;
     let started_us = clock::boot_us();
-    let rejected = client.chat(&sized("m", "third", 100)).await.unwrap();
+    let rejected = client.chat(&sized_body("m", "third", 100)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", rejected.json());
     assert!(clock::elapsed_since(started_us) < Duration::from_secs(1));
     assert!(!rejected.header("retry-after").is_empty());
-    let other = begin(&app.client, sized("m", "other key", 100), &[]);
+    let other = spawn_chat(&app.client, sized_body("m", "other key", 100), &[]);
     app.upstream.wait_in_flight(3).await;
     app.upstream.open();
-    assert!(replies(two).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(two).await.iter().all(|reply| reply.status == 200));
     assert_eq!(other.await.unwrap().status, 200);
-    assert_eq!(client.chat(&sized("m", "again", 100)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "again", 100)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
 async fn a_rejection_by_one_limit_consumes_nothing_from_the_others() {
     let app = app().pool("m", |pool| pool.tokens_per_sec(10).burst_tokens(1_000)).start().await.unwrap();
     let client = client_with(&app, json!({"name": "both", "rpm": 1, "burst_requests": 1, "tokens_per_day": 500})).await;
-    assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
+    assert_eq!(client.chat(&sized_body("m", "x", 100)).await.unwrap().status, 200);
     for _ in 0..20 {
-        let rejected = client.chat(&sized("m", "x", 400)).await.unwrap();
+        let rejected = client.chat(&sized_body("m", "x", 400)).await.unwrap();
         assert_eq!((rejected.status, rejected.error_code().as_str()), (429, "rate_limit_exceeded"));
     }
     // Charging 20 x 400 tokens would have emptied the pool, and this request would wait 85 s. Instead, 900 of the 1,000
     // tokens remain.
-    let other = app.client.chat(&sized("m", "x", 850)).await.unwrap();
+    let other = app.client.chat(&sized_body("m", "x", 850)).await.unwrap();
     assert_eq!(other.status, 200, "{}", other.json());
     assert!(other.queue_wait_ms() < 5_000.0, "{} ms", other.queue_wait_ms());
 }
@@ -123,11 +125,11 @@ async fn a_rejection_by_one_limit_consumes_nothing_from_the_others() {
 async fn a_revoked_key_is_rejected_but_its_running_request_completes() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "short-lived"})).await;
-    let running = begin(&client, sized("m", "running", 100), &[]);
+    let running = spawn_chat(&client, sized_body("m", "running", 100), &[]);
     app.upstream.wait_in_flight(1).await;
     let (status, _) = app.client.admin(reqwest::Method::DELETE, "/keys/short-lived", None).await.unwrap();
     assert_eq!(status, 200);
-    let rejected = client.chat(&sized("m", "after", 100)).await.unwrap();
+    let rejected = client.chat(&sized_body("m", "after", 100)).await.unwrap();
     assert_eq!((rejected.status, rejected.error_code().as_str()), (401, "invalid_api_key"));
     app.upstream.open();
     assert_eq!(running.await.unwrap().status, 200);
@@ -145,7 +147,7 @@ async fn a_one_dollar_budget_admits_50_of_200_parallel_two_cent_requests() {
     let calls: Vec<_> = (0..200)
         .map(|_| {
             let client = client.clone();
-            tokio::spawn(async move { client.chat(&sized("m", "x", 100)).await.unwrap() })
+            tokio::spawn(async move { client.chat(&sized_body("m", "x", 100)).await.unwrap() })
         })
         .collect();
     let mut passed = 0;
@@ -161,7 +163,7 @@ async fn a_one_dollar_budget_admits_50_of_200_parallel_two_cent_requests() {
     let used = async || {
         app.client.admin(reqwest::Method::GET, "/quotas/key:dollar", None).await.unwrap().1["quotas"][0].take()
     };
-    crate::rig::until(async || used().await["pending"] == 0).await;
+    crate::rig::wait_until(async || used().await["pending"] == 0).await;
     assert_eq!(used().await["used"], 1_000_000_000, "a dollar, never $1.02");
     let rows = usage_rows(&app.client, 50).await;
     let charged: u64 = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).sum();

@@ -101,7 +101,7 @@ const LAYERS: [(&str, &[&str]); 26] = [
 ];
 
 /// The workspace crates that may use each of these external dependencies. Other dependencies are unrestricted.
-const OUTSIDE: [(&str, &[&str]); 12] = [
+const RESTRICTED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("axum", &["api", "batches", "console", "engine", "marketplace", "admin", "support"]),
     ("reqwest", &["cli", "gateway_config", "api", "engine", "net", "node", "admin", "store", "support", "jepsen"]),
     ("sqlx", &["gateway_config", "api", "batches", "engine", "marketplace", "admin", "store"]),
@@ -120,7 +120,7 @@ const OUTSIDE: [(&str, &[&str]); 12] = [
 const GENERATED: &str = "proto/src/messages/";
 
 /// The only dependencies that the ledger may have. This list proves that the ledger is pure.
-const LEDGER_USES: [&str; 2] = ["serde", "thiserror"];
+const LEDGER_DEPENDENCIES: [&str; 2] = ["serde", "thiserror"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
@@ -201,15 +201,16 @@ fn external_dependencies_stay_in_their_designated_crates() {
     for (folder, _) in LAYERS {
         let manifest = crate_manifest(folder);
         for dependency in dependencies(&manifest, "dependencies") {
-            let allowed = OUTSIDE.iter().find(|(name, _)| *name == dependency).map(|(_, allowed)| *allowed);
+            let allowed =
+                RESTRICTED_DEPENDENCIES.iter().find(|(name, _)| *name == dependency).map(|(_, allowed)| *allowed);
             if allowed.is_some_and(|allowed| !allowed.contains(&folder)) {
                 problems.push(format!("{folder} must not use {dependency}"));
             }
         }
     }
     let ledger = dependencies(&crate_manifest("ledger"), "dependencies");
-    if ledger.iter().any(|dependency| !LEDGER_USES.contains(&dependency.as_str())) {
-        problems.push(format!("the ledger is pure and uses {LEDGER_USES:?} only, not {ledger:?}"));
+    if ledger.iter().any(|dependency| !LEDGER_DEPENDENCIES.contains(&dependency.as_str())) {
+        problems.push(format!("the ledger is pure and uses {LEDGER_DEPENDENCIES:?} only, not {ledger:?}"));
     }
     check(&problems);
 }

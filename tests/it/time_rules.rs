@@ -1,8 +1,8 @@
 //! Tests time rules on real nodes: scheduled limits, weights and priorities, across a cluster, a restart and manual
 //! overrides.
 
-use crate::command::{done, gateway, said};
-use crate::rig::{GATEWAYD, app, sized, until};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::{GATEWAYD, app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -24,8 +24,8 @@ async fn rpm(client: &GatewayClient) -> u64 {
         .unwrap_or(0)
 }
 
-async fn status(client: &GatewayClient) -> u16 {
-    client.chat(&sized("m", "x", 50)).await.unwrap().status
+async fn chat_status(client: &GatewayClient) -> u16 {
+    client.chat(&sized_body("m", "x", 50)).await.unwrap().status
 }
 
 #[tokio::test]
@@ -47,34 +47,34 @@ async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_rest
         .set("time_rules.night.to", in_hours(4))
         .set("time_rules.night.set", set["lines"].clone());
     let mut app = wall.env().iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
-    let listed = async |app: &support::TestApp| done(&app.gateway, &["time-rule", "list"]).await;
-    until(async || listed(&app).await.as_array().unwrap().len() == 1).await;
+    let listed = async |app: &support::TestApp| cli_json(&app.gateway, &["time-rule", "list"]).await;
+    wait_until(async || listed(&app).await.as_array().unwrap().len() == 1).await;
     let rule = &listed(&app).await[0];
     let shown = [&rule["in_force"], &rule["next"], &rule["in_file"], &rule["time_zone"]];
     assert_eq!(shown, [&json!(false), &json!("begins"), &json!("same"), &json!("UTC")]);
     for _ in 0..4 {
-        assert_eq!(status(&app.client).await, 200, "the key has no limits by day");
+        assert_eq!(chat_status(&app.client).await, 200, "the key has no limits by day");
     }
     let share = async |app: &support::TestApp| {
-        done(&app.gateway, &["route", "explain", "m"]).await["targets"][0]["share_percent"].clone()
+        cli_json(&app.gateway, &["route", "explain", "m"]).await["targets"][0]["share_percent"].clone()
     };
     assert_eq!((rpm(&app.client).await, share(&app).await), (60, json!(50.0)));
 
     wall.set_ahead(3 * HOUR).unwrap();
-    until(async || rpm(&app.client).await == 600).await;
-    until(async || share(&app).await == json!(75.0)).await;
-    until(async || status(&app.client).await == 429).await;
-    let pool = &done(&app.gateway, &["pool", "list"]).await["pools"][0];
+    wait_until(async || rpm(&app.client).await == 600).await;
+    wait_until(async || share(&app).await == json!(75.0)).await;
+    wait_until(async || chat_status(&app.client).await == 429).await;
+    let pool = &cli_json(&app.gateway, &["pool", "list"]).await["pools"][0];
     assert_eq!((&pool["set_by"], &pool["in_file"]), (&json!({"requests": "time rule night"}), &Value::Null));
     // The node restarts in the middle of the night, and again after the night is over.
     app.restart().await.unwrap();
-    until(async || share(&app).await == json!(75.0)).await;
-    assert_eq!((rpm(&app.client).await, status(&app.client).await), (600, 429));
+    wait_until(async || share(&app).await == json!(75.0)).await;
+    assert_eq!((rpm(&app.client).await, chat_status(&app.client).await), (600, 429));
     wall.set_ahead(5 * HOUR).unwrap();
     app.restart().await.unwrap();
-    until(async || rpm(&app.client).await == 60).await;
-    until(async || share(&app).await == json!(50.0)).await;
-    until(async || status(&app.client).await == 200).await;
+    wait_until(async || rpm(&app.client).await == 60).await;
+    wait_until(async || share(&app).await == json!(50.0)).await;
+    wait_until(async || chat_status(&app.client).await == 200).await;
 }
 
 #[tokio::test]
@@ -86,27 +86,27 @@ async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     let set = |from: u64, to: u64, rpm: &'static str| async move {
         let from = in_hours(from);
         let to = in_hours(to);
-        done(node, &["time-rule", "set", "now", "--from", &from, "--to", &to, "--set", rpm]).await
+        cli_json(node, &["time-rule", "set", "now", "--from", &from, "--to", &to, "--set", rpm]).await
     };
     let rule = set(0, 2, "m.max_rpm=600").await;
     assert_eq!((&rule["in_force"], rpm(&app.client).await), (&json!(true), 600), "the command waits for the clocks");
-    done(node, &["pool", "set", "m", "--rpm", "100"]).await;
-    let from = async || done(node, &["pool", "list"]).await["pools"][0]["set_by"]["requests"].clone();
+    cli_json(node, &["pool", "set", "m", "--rpm", "100"]).await;
+    let from = async || cli_json(node, &["pool", "list"]).await["pools"][0]["set_by"]["requests"].clone();
     assert_eq!((rpm(&app.client).await, from().await), (100, json!("command, until time rule now changes it")));
     wall.set_ahead(3 * HOUR).unwrap();
-    until(async || rpm(&app.client).await == 60).await;
-    done(node, &["pool", "set", "m", "--rpm", "200", "--keep"]).await;
+    wait_until(async || rpm(&app.client).await == 60).await;
+    cli_json(node, &["pool", "set", "m", "--rpm", "200", "--keep"]).await;
     wall.set_ahead(Duration::ZERO).unwrap();
-    until(async || done(node, &["time-rule", "list"]).await[0]["in_force"] == true).await;
+    wait_until(async || cli_json(node, &["time-rule", "list"]).await[0]["in_force"] == true).await;
     assert_eq!((rpm(&app.client).await, from().await), (200, json!("command, kept")));
 
     // A key limit that is set manually also applies immediately.
-    done(node, &["time-rule", "set", "now", "--set", "key:test.rpm=1", "--set", "key:test.burst_requests=1"]).await;
-    until(async || status(&app.client).await == 429).await;
-    done(node, &["key", "update", "test", "--rpm", "6000"]).await;
+    cli_json(node, &["time-rule", "set", "now", "--set", "key:test.rpm=1", "--set", "key:test.burst_requests=1"]).await;
+    wait_until(async || chat_status(&app.client).await == 429).await;
+    cli_json(node, &["key", "update", "test", "--rpm", "6000"]).await;
     for _ in 0..5 {
         // The rule would admit only one request per minute.
-        until(async || status(&app.client).await == 200).await;
+        wait_until(async || chat_status(&app.client).await == 200).await;
     }
     let audit = app.client.admin(Method::GET, "/audit", None).await.unwrap().1;
     assert!(audit["events"].as_array().unwrap().iter().any(|event| event["action"] == "time_rule.set"), "{audit}");
@@ -118,14 +118,14 @@ async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
         (&["time-rule", "remove", "old"], 1, "Schedule \"old\" was not found"),
     ] {
         let output = gateway(node, args).await;
-        assert_eq!(output.status.code(), Some(code), "{args:?}: {}", said(&output));
-        assert!(said(&output).contains(expected_text), "{args:?}: {}", said(&output));
+        assert_eq!(output.status.code(), Some(code), "{args:?}: {}", output_text(&output));
+        assert!(output_text(&output).contains(expected_text), "{args:?}: {}", output_text(&output));
     }
-    done(node, &["time-rule", "remove", "now"]).await;
-    assert_eq!(done(node, &["time-rule", "list"]).await, json!([]));
+    cli_json(node, &["time-rule", "remove", "now"]).await;
+    assert_eq!(cli_json(node, &["time-rule", "list"]).await, json!([]));
 }
 
-async fn three(clocks: [&WallClock; 3]) -> Cluster {
+async fn start_cluster(clocks: [&WallClock; 3]) -> Cluster {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.set("max_rpm", 60)).start().await.unwrap();
     for (at, clock) in clocks.into_iter().enumerate() {
         clock.env().iter().for_each(|(name, value)| cluster.nodes[at].set_env(name, value));
@@ -137,16 +137,16 @@ async fn three(clocks: [&WallClock; 3]) -> Cluster {
 
 /// Returns the pool's requests-per-minute limit at `index`, according to the node's own log.
 async fn rpm_at(node: &GatewayProcess, index: u64) -> Value {
-    done(node, &["events", "at", &index.to_string()]).await["pools"][0]["limits"]["rpm"].clone()
+    cli_json(node, &["events", "at", &index.to_string()]).await["pools"][0]["limits"]["rpm"].clone()
 }
 
 #[tokio::test]
 async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader_loss() {
     let wall = WallClock::new().unwrap();
     let wrong_clock = WallClock::new().unwrap();
-    let mut cluster = three([&wall, &wall, &wrong_clock]).await;
+    let mut cluster = start_cluster([&wall, &wall, &wrong_clock]).await;
     let night = ["time-rule", "set", "night", "--from", &in_hours(2), "--to", &in_hours(4), "--set", "m.max_rpm=600"];
-    done(&cluster.nodes[0], &night).await;
+    cli_json(&cluster.nodes[0], &night).await;
     wrong_clock.set_ahead(3 * HOUR).unwrap();
     let shown = async |cluster: &Cluster| -> Vec<(u64, Value)> {
         let (_, page) = cluster.clients[0].admin(Method::GET, "/events?last=500", None).await.unwrap();
@@ -157,14 +157,14 @@ async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader
         });
         ops.filter(|(_, shown)| !shown.is_null()).collect()
     };
-    until(async || shown(&cluster).await.iter().any(|(_, shown)| shown["node"] == 3)).await;
+    wait_until(async || shown(&cluster).await.iter().any(|(_, shown)| shown["node"] == 3)).await;
     for client in &cluster.clients {
         assert_eq!(rpm(client).await, 60, "one clock decides nothing");
     }
 
     wall.set_ahead(3 * HOUR).unwrap();
     for client in &cluster.clients {
-        until(async || rpm(client).await == 600).await;
+        wait_until(async || rpm(client).await == 600).await;
     }
     let mut edges = Vec::new();
     for node in &cluster.nodes {
@@ -186,7 +186,7 @@ async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(rpm(&cluster.clients[0]).await, 600);
     cluster.restart(2).await.unwrap();
-    until(async || rpm(&cluster.clients[0]).await == 60).await;
+    wait_until(async || rpm(&cluster.clients[0]).await == 60).await;
     cluster.restart(3).await.unwrap();
-    until(async || rpm(&cluster.clients[2]).await == 60).await;
+    wait_until(async || rpm(&cluster.clients[2]).await == 60).await;
 }

@@ -11,7 +11,7 @@ async fn start(enabled: bool) -> TestApp {
     builder.pool("m", |pool| pool).pool("a", |pool| pool.set("dialect", "anthropic")).start().await.unwrap()
 }
 
-async fn calls(app: &TestApp, model: &str, times: usize) -> ChatReply {
+async fn send_repeated_tool_calls(app: &TestApp, model: &str, times: usize) -> ChatReply {
     let mut messages = vec![json!({"role": "user", "content": "go"})];
     for id in 0..times {
         let call =
@@ -28,7 +28,7 @@ async fn a_tool_call_gets_a_warning_the_third_time_and_is_rejected_the_fifth_tim
     let app = start(true).await;
     for model in ["m", "a"] {
         for (times, status, header) in [(2, 200, ""), (3, 200, "3"), (4, 200, "4"), (5, 400, "")] {
-            let reply = calls(&app, model, times).await;
+            let reply = send_repeated_tool_calls(&app, model, times).await;
             assert_eq!((reply.status, reply.header("x-tokligence-tool-loop")), (status, header), "{model} {times}");
             assert_eq!(reply.error_code() == "tool_call_loop", status == 400, "{model} {times}");
         }
@@ -42,6 +42,6 @@ async fn a_tool_call_gets_a_warning_the_third_time_and_is_rejected_the_fifth_tim
 #[tokio::test]
 async fn loop_detection_is_off_by_default() {
     let app = start(false).await;
-    let reply = calls(&app, "m", 9).await;
+    let reply = send_repeated_tool_calls(&app, "m", 9).await;
     assert_eq!((reply.status, reply.header("x-tokligence-tool-loop")), (200, ""));
 }

@@ -1,7 +1,7 @@
 //! Replays traffic that far exceeds the limits. The limits must hold over every interval, no request may be lost, and
 //! higher priorities must go first.
 
-use crate::rig::{PATIENCE, Pending, app, begin, idle, replies, report};
+use crate::rig::{Pending, TEST_TIMEOUT, app, join_replies, report, spawn_chat, wait_until_idle};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::path::Path;
@@ -65,7 +65,7 @@ fn parse(text: &str) -> Vec<Arrival> {
 }
 
 /// Starts a gateway with one pool that has all three limits, strict priorities and no aging. Each response takes 50 ms.
-async fn limited() -> TestApp {
+async fn start_with_limits() -> TestApp {
     let pool = |pool: Pool| {
         let pool = pool.tokens_per_sec(TOKENS_PER_SEC as u32).burst_tokens(BURST_TOKENS as u32);
         pool.rps(RPS as u32).burst_requests(BURST_REQUESTS as u32).concurrent(PERMITS as u32)
@@ -88,7 +88,7 @@ async fn replay(app: &TestApp, trace: &[Arrival]) -> Vec<Pending> {
             ("x-tokligence-priority", (number as u64 % LEVELS).to_string()),
             ("x-bench-output-tokens", arrival.output_tokens.to_string()),
         ];
-        pending.push(begin(&app.client, body, &headers));
+        pending.push(spawn_chat(&app.client, body, &headers));
     }
     pending
 }
@@ -110,17 +110,17 @@ fn assert_limits_held(app: &TestApp, slack: Duration) {
 /// The timing of a request, as reported by its response. Times are microseconds on the boot clock.
 struct RequestTiming {
     priority: usize,
-    came_us: i64,
+    arrived_us: i64,
     admitted_us: i64,
 }
 
-fn served(replies: &[ChatReply]) -> Vec<RequestTiming> {
+fn request_timings(replies: &[ChatReply]) -> Vec<RequestTiming> {
     let wall_ahead_us = clock::wall_us() as i64 - clock::boot_us() as i64;
     let one = |(number, reply): (usize, &ChatReply)| {
         let stamp_ms: i64 = reply.header("x-tokligence-scheduled-timestamp").parse().unwrap();
         let admitted_us = stamp_ms * 1_000 - wall_ahead_us;
         let arrived_us = admitted_us - (reply.queue_wait_ms() * 1_000.0) as i64;
-        RequestTiming { priority: number % LEVELS as usize, came_us: arrived_us, admitted_us }
+        RequestTiming { priority: number % LEVELS as usize, arrived_us, admitted_us }
     };
     replies.iter().enumerate().map(one).collect()
 }
@@ -131,7 +131,7 @@ fn worst_inversion_us(served: &[RequestTiming]) -> i64 {
     let mut worst = 0;
     for passed in served {
         for less in served.iter().filter(|less| less.priority > passed.priority) {
-            let waited_beside = less.admitted_us - passed.came_us;
+            let waited_beside = less.admitted_us - passed.arrived_us;
             worst = worst.max(waited_beside.min(passed.admitted_us - less.admitted_us));
         }
     }
@@ -140,13 +140,13 @@ fn worst_inversion_us(served: &[RequestTiming]) -> i64 {
 
 #[tokio::test]
 async fn a_replayed_trace_keeps_every_limit_loses_nothing_and_serves_the_urgent_first() {
-    let app = limited().await;
+    let app = start_with_limits().await;
     let pending = replay(&app, &parse(&trace())).await;
-    let replies = replies(pending).await;
+    let replies = join_replies(pending).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
     app.upstream.wait_ended(REQUESTS).await;
 
-    let served = served(&replies);
+    let served = request_timings(&replies);
     let text = |call: &Call| call.json()["messages"][0]["content"].as_str().unwrap()[..4].parse::<usize>().unwrap();
     let arrived: HashMap<usize, u64> = app.upstream.calls().iter().map(|c| (text(c), c.arrived_us)).collect();
     assert_eq!(arrived.len() as u64, REQUESTS);
@@ -162,12 +162,12 @@ async fn a_replayed_trace_keeps_every_limit_loses_nothing_and_serves_the_urgent_
     assert_limits_held(&app, slack);
     assert!(inversion_us <= INVERSION_US_MAX, "{inversion_us} us");
     assert!(waits.is_sorted() && waits[0] * 4.0 < waits[4], "{waits:?}");
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
 async fn gateway_bench_replays_a_trace_and_every_request_gets_a_response() {
-    let app = limited().await;
+    let app = start_with_limits().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("trace.csv");
     let csv = dir.path().join("out.csv");
@@ -178,7 +178,7 @@ async fn gateway_bench_replays_a_trace_and_every_request_gets_a_response() {
     let lines = std::fs::read_to_string(&csv).unwrap().lines().count() as u64;
     assert_eq!((lines, app.upstream.stats().requests), (REQUESTS + 1, REQUESTS));
     assert_limits_held(&app, Duration::from_millis(100));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 fn path(path: &Path) -> &str {
@@ -193,7 +193,7 @@ async fn bench(app: &TestApp, args: &[&str]) -> Value {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TOKLIGENCE_")) {
         command.env_remove(name);
     }
-    let output = tokio::time::timeout(PATIENCE, command.output()).await.unwrap().unwrap();
+    let output = tokio::time::timeout(TEST_TIMEOUT, command.output()).await.unwrap().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stderr}");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {stderr}"))

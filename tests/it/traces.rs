@@ -1,7 +1,7 @@
 //! Tests tracing: the spans that a collector receives, what is propagated to the upstream, and that an unavailable
 //! collector delays nothing.
 
-use crate::rig::{PATIENCE, app, sized};
+use crate::rig::{TEST_TIMEOUT, app, sized_body};
 use serde_json::{Value, json};
 use support::{Hook, Reply};
 
@@ -21,7 +21,7 @@ pub(crate) async fn spans(hook: &Hook, count: usize) -> Vec<Value> {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap()
+    tokio::time::timeout(TEST_TIMEOUT, read).await.unwrap()
 }
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn a_request_is_one_span_with_queue_call_and_stream_child_spans() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("traces.endpoint", hook.url()).script(Reply::tokens(7));
     let app = app.start().await.unwrap();
-    let mut body = sized("m", "a secret of the client", 100);
+    let mut body = sized_body("m", "a secret of the client", 100);
     body["stream"] = true.into();
     let header = format!("00-{TRACE}-00f067aa0ba902b7-01");
     assert_eq!(app.client.chat_with(&body, &[("traceparent", &header)]).await.unwrap().status, 200);
@@ -82,7 +82,7 @@ async fn message_content_is_traced_when_enabled() {
 async fn an_unavailable_collector_delays_no_request() {
     let app = app().pool("m", |pool| pool).set("traces.endpoint", "http://127.0.0.1:9").start().await.unwrap();
     for _ in 0..20 {
-        assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+        assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
     }
-    crate::rig::until(async || app.gateway.log().contains("the trace collector did not accept spans")).await;
+    crate::rig::wait_until(async || app.gateway.log().contains("the trace collector did not accept spans")).await;
 }

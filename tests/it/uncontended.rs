@@ -1,19 +1,19 @@
 //! Tests the uncontended path. Requests that are far below every limit are admitted locally on the node, and do not
 //! grow the log.
 
-use crate::rig::{app, report, sized};
+use crate::rig::{app, report, sized_body};
 use reqwest::Method;
 use support::{GatewayClient, Metrics, TestApp};
 
 const REQUESTS: u64 = 10_000;
 const CLIENTS: u64 = 16;
-const WARM: u64 = 200;
+const WARM_UP_REQUESTS: u64 = 200;
 
 /// Sends `requests` requests in total, split among the clients. Each client sends its requests sequentially.
 async fn load(client: &GatewayClient, requests: u64) {
     let one = |client: GatewayClient| async move {
         for _ in 0..requests / CLIENTS {
-            let reply = client.chat(&sized("m", "hello", 100)).await.unwrap();
+            let reply = client.chat(&sized_body("m", "hello", 100)).await.unwrap();
             assert_eq!(reply.status, 200, "{}", reply.json());
         }
     };
@@ -38,7 +38,7 @@ async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_
     let far = |pool: support::Pool| pool.tokens_per_sec(100_000_000).rps(1_000_000).concurrent(10_000);
     let app = app().pool("m", move |pool| far(pool).set("dialect", "loopback")).counters_only().start().await.unwrap();
     // Warm up, so that the node learns its demand.
-    load(&app.client, WARM).await;
+    load(&app.client, WARM_UP_REQUESTS).await;
     let before = app.client.metrics().await.unwrap();
     let index = applied(&app).await;
     let started_us = support::clock::boot_us();

@@ -1,7 +1,7 @@
 //! Shared HTTP/2 connections to providers: GOAWAY, stream limits, dead connections and flow control.
 
 use crate::far_provider::{FarProvider, assert_all_succeed, start_requests};
-use crate::rig::{app, begin, idle, replies, sized, until, usage_rows};
+use crate::rig::{app, join_replies, sized_body, spawn_chat, usage_rows, wait_until, wait_until_idle};
 use reqwest::Method;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
@@ -22,10 +22,10 @@ async fn requests_that_cross_a_goaway_are_sent_again_and_recorded_once() {
     assert_all_succeed(start_requests(&key, 40, Duration::from_millis(25)).await).await;
     assert!(provider.link.connections_opened() >= 4);
     assert_eq!(provider.upstream.stats().requests, 40);
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
     let rows = usage_rows(&app.client, 40).await;
     assert!(rows.len() == 40 && rows.iter().all(|row| row["status"] == "ok"), "{rows:?}");
-    assert_eq!(key.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "each request counted toward the quota");
+    assert_eq!(key.chat(&sized_body("m", "x", 50)).await.unwrap().status, 429, "each request counted toward the quota");
 }
 
 #[tokio::test]
@@ -46,15 +46,15 @@ async fn a_dead_connection_is_detected_and_counts_once_while_a_silent_provider_i
         let provider = FarProvider::start(Http2, Distance::ms(30), "").await;
         provider.upstream.set(Script::from(Reply::tokens(2)).on_body("hangs", Reply::hang()));
         let app = provider.gateway(|pool| pool).set("circuit.failures", 2).start().await.unwrap();
-        let pending = (0..5).map(|_| begin(&app.client, sized("m", "hangs", 50), &[])).collect();
+        let pending = (0..5).map(|_| spawn_chat(&app.client, sized_body("m", "hangs", 50), &[])).collect();
         provider.upstream.wait_in_flight(5).await;
         provider.link.blackhole_open_connections();
         // Without PING, these would wait for the first-byte timeout of 590 s.
-        for reply in tokio::time::timeout(crate::rig::PATIENCE, replies(pending)).await.unwrap() {
+        for reply in tokio::time::timeout(crate::rig::TEST_TIMEOUT, join_replies(pending)).await.unwrap() {
             assert_eq!((reply.status, reply.error_code().as_str()), (502, "upstream_broken"));
         }
         let failures = async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1["failures"].clone();
-        until(async || failures().await != 0).await;
+        wait_until(async || failures().await != 0).await;
         assert_eq!(failures().await, 1);
         assert_all_succeed(start_requests(&app.client, 1, Duration::ZERO).await).await;
     };
@@ -88,7 +88,7 @@ async fn paused_clients_stall_neither_each_other_nor_other_requests() {
         assert_all_succeed(start_requests(&app.client, 3, Duration::ZERO).await).await;
         assert_eq!(paused.pop().unwrap().bytes().await.unwrap().len(), audio.len());
     };
-    tokio::time::timeout(crate::rig::PATIENCE, others).await.unwrap();
+    tokio::time::timeout(crate::rig::TEST_TIMEOUT, others).await.unwrap();
     assert_eq!(provider.link.connections_opened(), 1);
     // Each paused response fills its window of 1 MiB and the socket buffers to its client, which is far less than half of it.
     let paused_bytes = provider.link.bytes_sent() as usize - audio.len();
@@ -102,7 +102,7 @@ async fn a_request_body_larger_than_the_flow_control_window_arrives_whole() {
     let text = "x".repeat(3 << 20);
     let reply = app.client.chat(&support::client::chat_body("m", &text, 5)).await.unwrap();
     assert_eq!(reply.status, 200, "{}", reply.json());
-    assert!(crate::rig::served(&provider.upstream) == [text]);
+    assert!(crate::rig::upstream_prompts(&provider.upstream) == [text]);
 }
 
 /// Starts a gateway in front of an HTTP/2 server that resets its first `refusals` streams with REFUSED_STREAM, which nginx cannot be
@@ -153,8 +153,8 @@ async fn a_refused_stream_is_sent_again_without_counting_as_a_failure() {
 #[tokio::test]
 async fn a_provider_that_refuses_every_stream_counts_as_failed() {
     let (app, streams) = gateway_with_refused_streams(u32::MAX).await;
-    assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 502);
+    assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 502);
     assert_eq!(streams.load(Ordering::Relaxed), 6);
-    until(async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1["state"] == "open").await;
+    wait_until(async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1["state"] == "open").await;
     assert_eq!(usage_rows(&app.client, 0).await.len(), 0);
 }

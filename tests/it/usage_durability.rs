@@ -3,7 +3,7 @@
 //! Each acknowledged response has exactly one usage record, nothing that the upstream counted is missing, and the
 //! ledger's totals agree with the records.
 
-use crate::rig::{GATEWAYD, report, sized, until};
+use crate::rig::{GATEWAYD, report, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply};
 /// The default number of requests. Set `BOOKS_REQUESTS=10000` for the full run.
 const REQUESTS: u64 = 1_000;
 const CLIENTS: u64 = 24;
-const LONG: Duration = Duration::from_secs(120);
+const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 /// The base cost of a request. An amount derived from the request's number is added, which makes the totals distinct.
 const COST: u64 = 40;
 
@@ -39,7 +39,7 @@ async fn client(clients: Clients, keys: [String; 2], next: Arc<AtomicU64>, until
             let number = usize::try_from(number).unwrap();
             clients[number % clients.len()].with_key(&keys[number / clients.len() % 2])
         };
-        let body = sized("m", &format!("{number:06}"), cost(number));
+        let body = sized_body("m", &format!("{number:06}"), cost(number));
         let id = if number.is_multiple_of(2) {
             let Ok(reply) = gateway.chat(&body).await else { continue };
             (reply.status == 200).then(|| reply.header("x-request-id").to_owned())
@@ -59,7 +59,13 @@ async fn rows(client: &GatewayClient) -> Vec<Value> {
 }
 
 /// Kills each node once and then Postgres, when one, two, three and four fifths of the requests have been sent.
-async fn harm(cluster: &mut Cluster, clients: &Clients, postgres: &mut PostgresServer, next: &AtomicU64, all: u64) {
+async fn inject_crashes(
+    cluster: &mut Cluster,
+    clients: &Clients,
+    postgres: &mut PostgresServer,
+    next: &AtomicU64,
+    all: u64,
+) {
     let comes_to = async |fifth: u64| {
         while next.load(Ordering::Relaxed) < all * fifth / 5 {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -104,7 +110,7 @@ async fn each_acked_response_has_one_row_matching_the_ledger_despite_node_and_db
     let next = Arc::new(AtomicU64::new(0));
     let load: Vec<_> =
         (0..CLIENTS).map(|_| tokio::spawn(client(clients.clone(), keys.clone(), next.clone(), all))).collect();
-    harm(&mut cluster, &clients, &mut postgres, &next, all).await;
+    inject_crashes(&mut cluster, &clients, &mut postgres, &next, all).await;
     let mut complete = Vec::new();
     for client in load {
         complete.extend(client.await.unwrap());
@@ -119,7 +125,7 @@ async fn each_acked_response_has_one_row_matching_the_ledger_despite_node_and_db
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    let verified = tokio::time::timeout(LONG, verified).await;
+    let verified = tokio::time::timeout(LONG_TIMEOUT, verified).await;
     let last = admin.admin(Method::GET, "/usage/verify", None).await.unwrap().1;
     let verified = verified.unwrap_or_else(|_| panic!("rows and ledger differ: {last}"));
     assert_eq!(verified["windows"], 4, "two keys' days, a user's month of money, a team's month of tokens: {verified}");
@@ -161,20 +167,20 @@ async fn usage_rows_newer_than_a_restored_dump_are_recovered_automatically() {
     let count = || postgres.sql("gateway", "SELECT count(*) FROM usage_entries").unwrap();
     let ask = async |times: u64| {
         for _ in 0..times {
-            assert_eq!(app.client.chat(&sized("m", "x", 30)).await.unwrap().status, 200);
+            assert_eq!(app.client.chat(&sized_body("m", "x", 30)).await.unwrap().status, 200);
         }
     };
     ask(3).await;
-    until(async || count() == "3").await;
+    wait_until(async || count() == "3").await;
     let dump = postgres.dump("gateway").unwrap();
     ask(4).await;
-    until(async || count() == "7").await;
+    wait_until(async || count() == "7").await;
     postgres.restore("gateway", &dump).unwrap();
     assert_eq!(count(), "3");
     // No further request is sent. The node must detect on its own that the database was restored to an older state.
-    until(async || count() == "7").await;
+    wait_until(async || count() == "7").await;
     ask(1).await;
-    until(async || count() == "8").await;
+    wait_until(async || count() == "8").await;
     let (_, found) = app.client.admin(Method::GET, "/usage/verify", None).await.unwrap();
     assert_eq!(found["gaps"], json!([]));
 }

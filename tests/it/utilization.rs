@@ -1,7 +1,7 @@
 //! Tests that worst-case reservations do not leave capacity idle. Unused tokens must be refunded in time for other
 //! requests.
 
-use crate::rig::{app, sized};
+use crate::rig::{app, sized_body};
 use std::time::Duration;
 use support::{Reply, clock};
 
@@ -12,7 +12,7 @@ const USED: u64 = 600;
 /// The minimum utilization, in percent.
 ///
 /// The test reaches 97% when it runs alone on two cores, but here it shares them with every other test.
-const LEAST: u64 = 85;
+const UTILIZATION_PERCENT_MIN: u64 = 85;
 
 /// Streams five-second responses to more clients than there is capacity for, and returns the share of the limit that
 /// was charged in the steady state.
@@ -28,7 +28,7 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
             let client = app.client.clone();
             tokio::spawn(async move {
                 while clock::boot_us() < started_us + 30_000_000 {
-                    let mut body = sized("m", "x", MAX_TOKENS);
+                    let mut body = sized_body("m", "x", MAX_TOKENS);
                     body["stream"] = true.into();
                     // A client retries when its wait ends, so demand stays above the limit.
                     let _ = client.chat_stream(&body).await.unwrap();
@@ -58,6 +58,6 @@ async fn partly_used_reservations_fill_the_limit_with_a_four_second_burst() {
     {
         println!("charged of the limit: {four} % with a burst of 4 s, {one} % with 1 s");
     }
-    assert!(four >= LEAST, "{four} % of the limit were charged");
+    assert!(four >= UTILIZATION_PERCENT_MIN, "{four} % of the limit were charged");
     assert!(one < four, "a burst of one second cannot make up for {MAX_TOKENS} reserved and {USED} used");
 }

@@ -4,8 +4,8 @@ mod malformed;
 mod voice;
 mod voice_policy;
 
-use crate::rig::{PATIENCE, app, client_with, idle, usage_rows};
-use crate::user_management::done;
+use crate::rig::{TEST_TIMEOUT, app, client_with, usage_rows, wait_until_idle};
+use crate::user_management::run_line_json;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Socket {
     /// Returns the next event. A closed socket yields an event of type `closed` with the close code.
     async fn next(&mut self) -> Value {
         loop {
-            match tokio::time::timeout(PATIENCE, self.0.next()).await.unwrap().unwrap().unwrap() {
+            match tokio::time::timeout(TEST_TIMEOUT, self.0.next()).await.unwrap().unwrap().unwrap() {
                 Message::Text(text) => return serde_json::from_str(&text).unwrap(),
                 Message::Close(frame) => {
                     return json!({"type": "closed", "code": frame.map(|frame| u16::from(frame.code))});
@@ -48,7 +48,7 @@ impl Socket {
     }
 
     /// Returns the next event of type `name`, or an error or close event that arrives first.
-    async fn until(&mut self, name: &str) -> Value {
+    async fn wait_for(&mut self, name: &str) -> Value {
         loop {
             let event = self.next().await;
             if [name, "error", "closed"].iter().any(|name| event["type"] == *name) {
@@ -60,7 +60,7 @@ impl Socket {
     async fn respond(&mut self, mut event: Value) -> Value {
         (event["type"], event["model"]) = ("response.create".into(), "m".into());
         self.send(event).await;
-        self.until("response.completed").await
+        self.wait_for("response.completed").await
     }
 }
 
@@ -94,7 +94,7 @@ async fn each_response_is_a_request_and_continues_the_last_without_storage() {
     assert_eq!(socket.next().await["error"]["param"], "type");
     assert_eq!(socket.respond(json!({"input": "hi", "stream_id": "side"})).await["stream_id"], "side");
     assert!(usage_rows(&app.client, 5).await.iter().all(|row| row["completion_tokens"] == 2));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn limits_reject_one_response_and_a_revoked_key_closes_the_socket() {
     assert_eq!(socket.respond(json!({"input": "hi"})).await["type"], "response.completed");
     let rejected = socket.respond(json!({"input": "hi"})).await;
     assert!(rejected["status"] == 429 && rejected["headers"]["retry-after"].is_string(), "{rejected}");
-    done(&app, &["key", "revoke", "agent"]).await;
+    run_line_json(&app, &["key", "revoke", "agent"]).await;
     assert_eq!((socket.next().await["status"].clone(), socket.next().await["code"].clone()), (json!(401), json!(1008)));
 }
 
@@ -118,13 +118,13 @@ async fn a_draining_node_finishes_the_running_response_then_closes_the_socket() 
     for _ in 0..2 {
         busy.send(json!({"type": "response.create", "model": "m", "input": "hi"})).await;
     }
-    busy.until("response.output_text.delta").await;
+    busy.wait_for("response.output_text.delta").await;
     app.gateway.sigterm().unwrap();
     assert_eq!(quiet.next().await, json!({"type": "closed", "code": 1012}));
-    assert_eq!(busy.until("response.completed").await["response"]["usage"]["output_tokens"], 10);
+    assert_eq!(busy.wait_for("response.completed").await["response"]["usage"]["output_tokens"], 10);
     assert_eq!(busy.next().await["error"]["code"], "websocket_connection_limit_reached", "the one that waited");
     assert_eq!(busy.next().await["code"], 1012);
-    assert!(app.gateway.wait_exit(PATIENCE).await.unwrap().success());
+    assert!(app.gateway.wait_exit(TEST_TIMEOUT).await.unwrap().success());
     assert_eq!(app.upstream.stats().requests, 1);
 }
 

@@ -18,7 +18,7 @@ use store::identity::Caller;
 /// The size and price of a call to an endpoint type, as known before the call is made.
 #[derive(Debug)]
 pub(crate) struct EndpointEstimate {
-    pub(crate) measure: UsageEstimate,
+    pub(crate) usage: UsageEstimate,
     /// The price that the call is charged at, which may be lower than the price used for its reservation.
     pub(crate) price: Price,
 }
@@ -87,7 +87,7 @@ pub(super) fn estimate(
     let caller = payer.0;
     let names = [&*model, &found.model, &found.pool.label];
     let (price, target_prices) = endpoint_prices(app, payer, measure.kind, (&model, &found))?;
-    cap_to_request_limit(caller, measure.worst.total(), 1, 1)?;
+    cap_to_request_limit(caller, measure.worst_case.total(), 1, 1)?;
     let is_budgeted = caller.pass.is_none() && applicable_limits(caller, payer.1, &names).iter().any(has_money_quota);
     let terms = BillingTerms {
         kind: Some(measure.kind),
@@ -96,18 +96,18 @@ pub(super) fn estimate(
     };
     let prompt_tokens = measure.text_tokens();
     let in_region = price.region_percent.is_some() && super::is_regional(&found);
-    let cost_nano_usd = price.bill(&Usage { in_region, ..measure.worst.clone() }, terms).nano_usd;
+    let cost_nano_usd = price.bill(&Usage { in_region, ..measure.worst_case.clone() }, terms).nano_usd;
     let of_tokens =
         has_hard_quota(applicable_limits(caller, payer.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
     // A model that is priced only per unit reports no tokens.
     let has_tokens = price.has_token_price() || !price.has_unit_price(measure.kind.unit);
     let holds_more = of_tokens && has_tokens && app.admission.has_release(2);
-    let extra_tokens = if holds_more { measure.worst.total() - prompt_tokens } else { 0 };
+    let extra_tokens = if holds_more { measure.worst_case.total() - prompt_tokens } else { 0 };
     Ok(CostEstimate {
         tenants: caller.tenants_for(&names),
         spend: Spend { tokens: prompt_tokens, extra_tokens, cost_nano_usd, ..Spend::default() },
-        of_kind: Some(Box::new(EndpointEstimate { measure, price: price.clone() })),
-        found,
+        endpoint: Some(Box::new(EndpointEstimate { usage: measure, price: price.clone() })),
+        resolved: found,
         model,
         prompt_tokens,
         output_max: 0,
@@ -115,7 +115,7 @@ pub(super) fn estimate(
         price,
         target_prices,
         own_price: None,
-        worst: None,
+        worst_case: None,
         capped_by: None,
         tools: None,
         tool_cap: None,
@@ -130,7 +130,7 @@ impl CostEstimate {
         self.spend =
             Spend { cost_nano_usd: self.price.charge(usage, cache_write_percent).cost_nano_usd, ..Spend::default() };
         (self.prompt_tokens, self.output_max, self.cap, self.capped_by) = (0, 0, None, None);
-        (self.worst, self.of_kind, self.is_fixed) = (None, None, true);
+        (self.worst_case, self.endpoint, self.is_fixed) = (None, None, true);
         (self.tools, self.tool_cap, self.is_budgeted) = (None, None, false);
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn estimate_cost(
         )),
         None => None,
     };
-    if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.cap.is_none()) {
+    if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.output_cap_field.is_none()) {
         return endpoints::estimate(app, (caller, session), measure.clone(), (found, model));
     }
     let prompt_tokens = match &measure {
@@ -115,7 +115,7 @@ struct Estimator<'a> {
 
 /// The model whose context fits a prompt, and the output that the model allows.
 struct ContextFit {
-    found: ResolvedModel,
+    resolved: ResolvedModel,
     output_max: u64,
     /// Whether the output was shortened to fit into the context.
     is_shortened: bool,
@@ -127,7 +127,7 @@ impl Estimator<'_> {
     }
 
     fn is_voice(&self) -> bool {
-        self.outline.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket)
+        self.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket)
     }
 
     /// Returns whether a marketplace pass fixes the model and the price.
@@ -150,8 +150,8 @@ impl Estimator<'_> {
         tools: Vec<ProviderTool>,
     ) -> Result<CostEstimate, Error> {
         let Self { app, caller, session, outline, prompt_tokens, .. } = *self;
-        let head = &outline.head;
-        let ContextFit { found, output_max, is_shortened } = self.fit_context(found)?;
+        let head = &outline.params;
+        let ContextFit { resolved: found, output_max, is_shortened } = self.fit_context(found)?;
         let output_max = match self.is_embedding() {
             true => 0,
             false => cap_to_request_limit(caller, prompt_tokens, output_max, head.choices)?,
@@ -163,7 +163,7 @@ impl Estimator<'_> {
             Some(kind) => endpoints::endpoint_prices(app, (caller, session), kind, (&model, &found))?,
             None => prices(app, caller, &model, &found),
         };
-        let endpoint = measure.map(|measure| Box::new(EndpointEstimate { measure: *measure, price: price.clone() }));
+        let endpoint = measure.map(|measure| Box::new(EndpointEstimate { usage: *measure, price: price.clone() }));
         // The mix of text and audio is not known in advance, so the reservation assumes the most expensive medium.
         let price = if self.is_voice() { price.with_max_modality_price() } else { price };
         let tools = (!tools.is_empty() && !self.has_pass()).then(|| {
@@ -180,7 +180,7 @@ impl Estimator<'_> {
             spend: price.spend(prompt_tokens, expected_output.saturating_mul(head.choices)),
             tools,
             tenants,
-            found,
+            resolved: found,
             model,
             prompt_tokens,
             output_max: expected_output,
@@ -188,19 +188,19 @@ impl Estimator<'_> {
             price,
             target_prices,
             own_price: None,
-            worst: None,
+            worst_case: None,
             capped_by: is_shortened.then_some("context"),
-            of_kind: endpoint,
+            endpoint,
             is_fixed: false,
         })
     }
 
     /// Follows the chain of larger models from `found` until the prompt and its output fit into the context.
     fn fit_context(&self, mut found: ResolvedModel) -> Result<ContextFit, Error> {
-        let head = &self.outline.head;
+        let head = &self.outline.params;
         let requested = if self.is_embedding() { Some(0) } else { head.output_max };
         // A client's cap includes its reasoning tokens, but a default does not.
-        let reasoning = if head.output_max.is_none() { head.thinking } else { 0 };
+        let reasoning = if head.output_max.is_none() { head.thinking_tokens } else { 0 };
         loop {
             // An estimate that becomes a cap must not shrink with the typical output.
             let typical = if self.enforces_estimate {
@@ -210,14 +210,18 @@ impl Estimator<'_> {
             };
             let error = match found.pool.output_max(self.context_tokens(), requested, typical) {
                 Ok(output) => {
-                    return Ok(ContextFit { found, output_max: output.saturating_add(reasoning), is_shortened: false });
+                    return Ok(ContextFit {
+                        resolved: found,
+                        output_max: output.saturating_add(reasoning),
+                        is_shortened: false,
+                    });
                 }
                 Err(error) => error,
             };
             let Some(larger) = self.app.pools.larger_context_model(&found).filter(|_| !self.has_pass()) else {
                 // Agents request the longest output that any model supports, so cap it instead of rejecting.
                 let output_max = found.pool.remaining_output(self.context_tokens()).ok_or(error)?;
-                return Ok(ContextFit { found, output_max, is_shortened: true });
+                return Ok(ContextFit { resolved: found, output_max, is_shortened: true });
             };
             found = larger;
         }
@@ -260,22 +264,22 @@ impl Estimator<'_> {
         options: TokenOptions,
         reserve_nano_usd: u64,
     ) -> WorstCase {
-        let pool = &estimate.found.pool;
+        let pool = &estimate.resolved.pool;
         let profile = pool.profile(&estimate.model);
         let [for_minutes, for_hours] = profile.cache_write_percent();
         let model_max =
             if self.is_voice() { VOICE_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
         let context_left = pool.context_max.map_or(u64::MAX, |maximum| maximum.saturating_sub(self.context_tokens()));
         WorstCase {
-            tokens: self.reserves_extra_tokens,
-            money: self.has_hard_budget,
+            reserves_tokens: self.reserves_extra_tokens,
+            reserves_budget: self.has_hard_budget,
             output_max: match self.is_embedding() {
                 true => 0,
                 false => estimate.cap.unwrap_or(model_max.min(context_left).max(estimate.output_max)),
             },
             reasoning,
-            choices: self.outline.head.choices,
-            while_held: match estimate.cap {
+            choices: self.outline.params.choices,
+            contended_output: match estimate.cap {
                 Some(_) => CONTENDED_OUTPUT_TOKENS,
                 None => {
                     let usual = pool.typical_output.tokens().saturating_mul(TYPICAL_OUTPUT_FACTOR);
@@ -285,8 +289,8 @@ impl Estimator<'_> {
                 }
             },
             prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
-            options: options.or_in_region(estimate.price.region_percent.is_some() && is_regional(&estimate.found)),
-            is_hard: self.session.is_some(),
+            options: options.or_in_region(estimate.price.region_percent.is_some() && is_regional(&estimate.resolved)),
+            has_session_budget: self.session.is_some(),
             reserve_nano_usd,
         }
     }
@@ -298,7 +302,7 @@ impl Estimator<'_> {
         }
         if self.session.is_some() || self.is_voice() {
             // The provider's output cap must be exactly what the session reserves.
-            estimate.cap = estimate.worst.map(|worst| worst.output_max);
+            estimate.cap = estimate.worst_case.map(|worst| worst.output_max);
         } else if estimate.cap.is_none() {
             estimate.cap_to_quota_share(contended_quotas(self.app, &estimate.tenants.clone()));
         }

@@ -53,30 +53,31 @@ pub(super) async fn admit(
         Err(mut rejection) => {
             context.wait += Duration::from_micros(base::clock::boot_us().saturating_sub(started_us));
             context.was_queued |= matches!(rejection, Rejection::QueueTimeout { .. });
-            if let Rejection::Tenant { scope, dimension, most, .. } = &mut rejection {
+            if let Rejection::Tenant { scope, dimension, limit: most, .. } = &mut rejection {
                 app.admission.record_quota_rejection(*scope, *dimension);
                 if let Dimension::Quota(kind) = *dimension {
-                    let limits = read.fit.tenants.iter().find(|limits| limits.scope == *scope);
+                    let limits = read.estimate.tenants.iter().find(|limits| limits.scope == *scope);
                     *most = limits.and_then(|limits| limits.quotas.get(kind)).map(|limit| limit.most);
                 }
             }
             if market::is_free_tier_spent(&rejection) {
                 read.attempts.mark_ineligible(&routed.chosen, rejection.into());
-                return Err(AdmissionDenial::Here(routed.read));
+                return Err(AdmissionDenial::Reroute(routed.read));
             }
-            return Err(AdmissionDenial::Everywhere(Box::new(read.attempts.admission_failure(rejection.into()))));
+            return Err(AdmissionDenial::Final(Box::new(read.attempts.admission_failure(rejection.into()))));
         }
     };
     context.wait += admitted.wait;
     if read.session.is_some() {
-        context.session = Some(quota_shortfall::session_remaining(admitted.session_remaining, &read.fit));
+        context.session_remaining =
+            Some(quota_shortfall::session_remaining(admitted.session_remaining, &read.estimate));
     }
-    context.capped_by = read.fit.capped_by;
+    context.capped_by = read.estimate.capped_by;
     (context.quota_remaining, context.budget_remaining) =
-        read.fit.remaining_after(admitted.quota_remaining, admitted.budget_remaining);
+        read.estimate.remaining_after(admitted.quota_remaining, admitted.budget_remaining);
     if let Some(renewal) = renewal {
         admitted.wait += renewal.earlier_wait;
-        return Ok(ReadyRequest { routed, admitted });
+        return Ok(ReadyRequest { routed, permit: admitted });
     }
     context.was_queued |= admitted.path == AdmissionPath::Queued;
     context.scheduled_wall_us = Some(decided_wall_us);
@@ -85,7 +86,7 @@ pub(super) async fn admit(
     if !read.origin.is_batch() {
         app.metrics.record_admission(admitted.path, read.priority.0, Duration::from_micros(context.gateway_time_us()));
     }
-    Ok(ReadyRequest { routed, admitted })
+    Ok(ReadyRequest { routed, permit: admitted })
 }
 
 /// Lowers the output cap or waits when a request does not fit into a quota.
@@ -94,12 +95,12 @@ async fn fit_into_quota(app: &App, routed: &mut RoutedRequest, rejection: Reject
     let Some(until) = read.renewal.as_ref().map(|renewal| renewal.until).or(read.wait_until) else {
         return Err(rejection);
     };
-    let before = read.fit.cap;
+    let before = read.estimate.cap;
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
-    let tenants = read.fit.tenants.clone();
+    let tenants = read.estimate.tenants.clone();
     let requester = QuotaRequester { tenants: &tenants, session, can_wait: read.origin.is_batch() };
-    quota_shortfall::shrink_or_wait(app, requester, &mut read.fit, rejection, until).await?;
-    if read.is_encoded_early() && read.fit.cap != before {
+    quota_shortfall::shrink_or_wait(app, requester, &mut read.estimate, rejection, until).await?;
+    if read.is_encoded_early() && read.estimate.cap != before {
         // An error here comes up again when the request is sent.
         let _ = Box::pin(read.encode_early(&routed.chosen.target)).await;
     }

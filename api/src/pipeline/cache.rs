@@ -28,23 +28,23 @@ pub(super) async fn lookup(
     original: (&HeaderMap, &Bytes),
     context: &mut RequestContext,
 ) {
-    let terms = app.caches.for_caller(&read.caller).await;
-    let names = [&*read.fit.model, &read.fit.found.model, &read.fit.found.pool.label];
+    let terms = app.cache_settings.for_caller(&read.caller).await;
+    let names = [&*read.estimate.model, &read.estimate.resolved.model, &read.estimate.resolved.pool.label];
     let Some(terms) = terms.filter(|terms| names.iter().any(|name| terms.models.allows(name))) else { return };
     let outcome = match find(app, read, &terms, original, context).await {
         Some(CacheLookup::Hit(stored, usage, cache_write_percent)) => {
-            let usage = Usage { repeated_at_percent: Some(terms.price_percent), ..*usage };
-            read.fit.apply_cache_hit(&usage, cache_write_percent);
+            let usage = Usage { cache_hit_price_percent: Some(terms.price_percent), ..*usage };
+            read.estimate.apply_cache_hit(&usage, cache_write_percent);
             read.cache = Some(Box::new(CacheStep::Hit { stored, usage: Box::new(usage), cache_write_percent }));
             "hit"
         }
         Some(CacheLookup::Miss(claim)) => {
-            read.cache = Some(Box::new(CacheStep::Miss(CacheWriter::new(claim, read.fit.found.pool.clone()))));
+            read.cache = Some(Box::new(CacheStep::Miss(CacheWriter::new(claim, read.estimate.resolved.pool.clone()))));
             "miss"
         }
         None => "bypass",
     };
-    app.caches.count(outcome);
+    app.cache_settings.count(outcome);
     context.cache = Some(outcome);
 }
 
@@ -63,17 +63,17 @@ async fn find(
         .as_ref()
         .is_some_and(|conversation| conversation.should_store() || conversation.previous.is_some());
     // An external guardrail may judge the same response differently later.
-    let has_external_guardrail = read.screening.as_ref().is_some_and(|rules| rules.outside.is_some());
+    let has_external_guardrail = read.screening.as_ref().is_some_and(|rules| rules.external.is_some());
     if has_directive("no-store") || is_stateful || has_external_guardrail {
         return None;
     }
-    let outline = read.asked.clone();
+    let outline = read.outline.clone();
     let hasher = hash_context(app, read, terms, context.firewall_version)?;
     let name = move |body: &[u8]| {
         uncacheable_reason(&outline, body).is_none().then(|| hasher.chain_update(body).finalize().into())
     };
     let name = off_reactor(body, name).await.ok()??;
-    app.answers.store()?.lookup_cache(terms, name, context.arrival.id, has_directive("no-cache")).await
+    app.response_store.store()?.lookup_cache(terms, name, context.arrival.id, has_directive("no-cache")).await
 }
 
 /// Hashes everything except the body that the response depends on. Returns `None` if the guardrail rules changed while

@@ -38,13 +38,13 @@ use tokio::time::Instant;
 /// An upstream call and its outcome.
 struct SentCall {
     call: Call,
-    terms: Box<RelayOptions>,
+    relay_options: Box<RelayOptions>,
     outcome: Result<UpstreamResponse, FailedCall>,
 }
 
 /// Calls the chosen target. If the request must be routed again, nothing has been sent to the client.
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<CallOutcome, Error> {
-    let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
+    let ReadyRequest { routed: RoutedRequest { mut read, chosen }, permit: admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
     let kept_checkout = read.checkout.take();
     if recheck::is_due(&read, context) {
@@ -54,29 +54,29 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
             RecheckOutcome::Renew => {
                 let routed = RoutedRequest { read, chosen };
                 let late = LateRequest { routed, expired: *admitted, checkout: kept_checkout, backoff: Duration::ZERO };
-                return Ok(CallOutcome::Late(Box::new(late)));
+                return Ok(CallOutcome::Renew(Box::new(late)));
             }
-            RecheckOutcome::Reroute => return Ok(CallOutcome::Again(read)),
+            RecheckOutcome::Reroute => return Ok(CallOutcome::Reroute(read)),
         }
     }
     if read.attempts.replicas.need.is_some() && !Box::pin(replicas::locate(app, &mut read, &admitted)).await {
         read.attempts.mark_ineligible(&chosen, Error::UpstreamUnreachable);
-        return Ok(CallOutcome::Again(read));
+        return Ok(CallOutcome::Reroute(read));
     }
-    let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(CallOutcome::Again(read)) };
+    let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(CallOutcome::Reroute(read)) };
     let ConnectOutcome { checkout, has_waited } = connect(app, &mut read, &chosen, kept_checkout, context).await;
     // An admission is valid only briefly, and may have expired while the connection was opening.
     if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_fully_valid() {
         // A target whose connections always close during the renewal would keep the request here forever.
-        if Instant::now() >= read.attempts.deadline(read.fit.found.pool.request_max) {
+        if Instant::now() >= read.attempts.deadline(read.estimate.resolved.pool.request_max) {
             return Ok(CallOutcome::Failed(Box::new(FinalFailure {
                 response: Err(Error::UpstreamTimeout),
-                ended: None,
+                outcome: None,
             })));
         }
         read.attempts.keep_probe(&chosen, probe);
         let routed = RoutedRequest { read, chosen };
-        return Ok(CallOutcome::Late(Box::new(LateRequest {
+        return Ok(CallOutcome::Renew(Box::new(LateRequest {
             routed,
             expired: *admitted,
             checkout,
@@ -84,7 +84,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         })));
     }
     let batch_response = match read.origin.batch_line() {
-        Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
+        Some(line) => line.before_call(&outgoing.path, &outgoing.body.body).await?.map(Box::new),
         None => None,
     };
     let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, batch_response), context).await?;
@@ -94,30 +94,34 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
 /// Delivers the response, repeats the call or routes the request again, according to the call's verdict.
 async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context: &mut RequestContext) -> CallOutcome {
     let RoutedRequest { mut read, chosen } = routed;
-    let SentCall { mut call, mut terms, outcome } = sent;
+    let SentCall { mut call, relay_options: mut terms, outcome } = sent;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
     let facts = call_facts(&read, &chosen, &call, &outcome);
     let verdict = verdict(&facts);
     log_failure(&read, context, &outcome);
     let failed = match outcome {
         Ok(upstream_response) if verdict == Verdict::Deliver => {
-            read.attempts.record_response(&read.fit.found.pool, &chosen);
+            read.attempts.record_response(&read.estimate.resolved.pool, &chosen);
             terms.cache = cache_step(&mut read, &chosen);
-            terms.on_line = is_on_socket(&read).then(|| socket_call_info(&read, &chosen));
-            return CallOutcome::Answered(Box::new(RunningCall { call, answer: upstream_response, terms }));
+            terms.socket_call = is_on_socket(&read).then(|| socket_call_info(&read, &chosen));
+            return CallOutcome::Responding(Box::new(RunningCall {
+                call,
+                response: upstream_response,
+                relay_options: terms,
+            }));
         }
         Ok(upstream_response) => {
             call.mark_not_final();
             let error_ending =
-                CallEnding::Answered { http_status: upstream_response.status().as_u16(), usage: Usage::default() };
+                CallEnding::Completed { http_status: upstream_response.status().as_u16(), usage: Usage::default() };
             // The supplier's pass is spent, which is not a failure of the target.
-            if let Verdict::Again(reason) = verdict {
-                read.attempts.repeats.record(reason);
+            if let Verdict::Resend(reason) = verdict {
+                read.attempts.resends.record(reason);
                 call.end(error_ending);
                 Box::pin(market::renew(app, &chosen.target)).await;
-                return CallOutcome::Again(read);
+                return CallOutcome::Reroute(read);
             }
-            let response = if facts.key_is_refused {
+            let response = if facts.is_key_rejected {
                 log_rejected_key(&read, &chosen);
                 call.end(error_ending);
                 Err(Error::UpstreamKey)
@@ -125,11 +129,11 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
                 // Read the body, because the client receives it if no later attempt succeeds.
                 Box::pin(relay::relay_error(&app.client, call, upstream_response, terms)).await
             };
-            FinalFailure { response, ended: Some(RequestOutcome::Refused) }
+            FinalFailure { response, outcome: Some(RequestOutcome::Rejected) }
         }
-        Err(FailedCall { ending, failed, .. }) => {
+        Err(FailedCall { ending, failure: failed, .. }) => {
             call.mark_not_final();
-            if let Verdict::Again(reason) = verdict {
+            if let Verdict::Resend(reason) = verdict {
                 return prepare_resend(RoutedRequest { read, chosen }, call, reason);
             }
             call.gate().give_up_resending();
@@ -142,23 +146,23 @@ async fn apply_verdict(app: &App, routed: RoutedRequest, sent: SentCall, context
         }
     };
     read.attempts.record_failure(&chosen, failed);
-    CallOutcome::Again(read)
+    CallOutcome::Reroute(read)
 }
 
 /// Ends a call that its target did not process, so that the request can be sent again.
 fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -> CallOutcome {
     let attempts = &mut routed.read.attempts;
-    let backoff = attempts.repeats.backoff(reason);
-    attempts.repeats.record(reason);
+    let backoff = attempts.resends.backoff(reason);
+    attempts.resends.record(reason);
     if reason != ResendReason::OtherConnection {
         attempts.keep_probe(&routed.chosen, call.take_probe());
     }
-    let is_renewable = matches!(call.gate_status(), GateStatus::TooLate | GateStatus::Unprocessed(_));
-    let expired = call.gate().lock().admitted.take_if(|_| is_renewable);
+    let is_renewable = matches!(call.gate_status(), GateStatus::Expired | GateStatus::Unprocessed(_));
+    let expired = call.gate().lock().permit.take_if(|_| is_renewable);
     call.end(CallEnding::Unread);
     match expired {
-        Some(expired) => CallOutcome::Late(Box::new(LateRequest { routed, expired, checkout: None, backoff })),
-        None => CallOutcome::Again(routed.read),
+        Some(expired) => CallOutcome::Renew(Box::new(LateRequest { routed, expired, checkout: None, backoff })),
+        None => CallOutcome::Reroute(routed.read),
     }
 }
 
@@ -166,34 +170,34 @@ fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -
 /// key does not describe them.
 fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<CacheStep>> {
     let mut step = read.cache.take()?;
-    let estimate = &read.fit;
+    let estimate = &read.estimate;
     if let CacheStep::Miss(cache_writer) = &mut *step {
-        if !Arc::ptr_eq(&cache_writer.pool, &estimate.found.pool) || chosen.target.supplier.is_some() {
+        if !Arc::ptr_eq(&cache_writer.pool, &estimate.resolved.pool) || chosen.target.supplier.is_some() {
             return None;
         }
-        cache_writer.is_shortened = estimate.cap.is_some() && estimate.cap != read.asked.head.output_max;
+        cache_writer.is_shortened = estimate.cap.is_some() && estimate.cap != read.outline.params.output_max;
     }
     Some(step)
 }
 
 fn is_on_socket(read: &ReadRequest) -> bool {
-    read.asked.kind.is_some_and(|kind| kind.sent == endpoints::RequestEncoding::Socket)
+    read.outline.kind.is_some_and(|kind| kind.encoding == endpoints::RequestEncoding::Socket)
 }
 
 fn socket_call_info(read: &ReadRequest, chosen: &ChosenTarget) -> Box<SocketCallInfo> {
-    let estimate = &read.fit;
+    let estimate = &read.estimate;
     let target = chosen.target.clone();
     let attached = endpoints::Attachments { tokens: estimate.prompt_tokens, ..endpoints::Attachments::default() };
-    let requested_name = read.asked.head.model.as_str().into();
+    let requested_name = read.outline.params.model.as_str().into();
     let line = RealtimeRoute {
-        asked: requested_name,
-        found: estimate.found.clone(),
+        requested_name,
+        resolved: estimate.resolved.clone(),
         model: estimate.model.clone(),
         target,
-        attached,
+        attachments: attached,
     };
     Box::new(SocketCallInfo {
-        line,
+        route: line,
         body: read.body.clone(),
         cap: estimate.cap,
         output_max: estimate.worst_case_output().max(estimate.cap.unwrap_or(0)),
@@ -204,19 +208,19 @@ fn socket_call_info(read: &ReadRequest, chosen: &ChosenTarget) -> Box<SocketCall
 /// serve this request.
 async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(EncodedRequest, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
-        let wire = read.asked.wire;
+        let wire = read.outline.wire;
         let written = UpstreamBody::default();
         let cache_write_percent = *cache_write_percent;
-        return Some((EncodedRequest { wire, path: String::new(), written, cache_write_percent }, None));
+        return Some((EncodedRequest { wire, path: String::new(), body: written, cache_write_percent }, None));
     }
-    let request_max = read.fit.found.pool.request_max;
+    let request_max = read.estimate.resolved.pool.request_max;
     if chosen.target.cloud.is_some()
         && let Err(error) = Box::pin(app.client.await_token(&chosen.target)).await
     {
         read.attempts.mark_ineligible(chosen, error);
         return None;
     }
-    let prepared = match read.ahead.encode_for(read.source(), &chosen.target).await {
+    let prepared = match read.prepared.encode_for(read.source(), &chosen.target).await {
         Ok(outgoing) if read.uses_batch_service() => Ok((outgoing, None)),
         Ok(outgoing) => {
             let passed = read.attempts.check_circuit(chosen, &app.routing_policy.circuits, request_max).await;
@@ -242,23 +246,23 @@ async fn send(
     (outgoing, batch_response): (EncodedRequest, Option<Box<Response<Bytes>>>),
     context: &mut RequestContext,
 ) -> Result<SentCall, Error> {
-    let EncodedRequest { wire, path, written, cache_write_percent } = outgoing;
-    let UpstreamBody { body, turned, left_out, changed } = written;
+    let EncodedRequest { wire, path, body: written, cache_write_percent } = outgoing;
+    let UpstreamBody { body, rewrites: turned, omitted: left_out, changed } = written;
     let target = &chosen.target;
-    (context.provider, context.id_at_provider) = (Some(target.name.clone()), None);
+    (context.provider, context.provider_request_id) = (Some(target.name.clone()), None);
     app.metrics.record_dropped_fields(&left_out);
-    (context.left_out, context.changed) = (left_out, changed);
-    let deadline = read.attempts.deadline(read.fit.found.pool.request_max);
+    (context.dropped_fields, context.changed_fields) = (left_out, changed);
+    let deadline = read.attempts.deadline(read.estimate.resolved.pool.request_max);
     let read = &*read;
-    let pool = &read.fit.found.pool;
-    let replica = read.attempts.replicas.at.as_deref();
+    let pool = &read.estimate.resolved.pool;
+    let replica = read.attempts.replicas.current.as_deref();
     if let Some(replica) = replica {
         context.provider = Some(replica.name(&target.name).into());
     }
-    let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
+    let mut headers = upstream::for_target(&read.headers, target, wire != read.outline.wire);
     attach_pass(app, read, target, &body, &mut headers, context).await;
     let mut terms = Box::new(relay_options(read, (wire, turned), context, deadline));
-    terms.lasts = pool.streams_last.then(|| app.board.clone());
+    terms.limit_status = pool.allows_long_streams.then(|| app.limit_status.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
     call_terms.decision = take_decision(context, target, &call_terms.price, batch_response.is_some());
     if let Some(trace) = &call_terms.trace {
@@ -270,7 +274,7 @@ async fn send(
         Error::JournalUnavailable
     })?;
     let mut call = Call::new(*admitted, open, app, (target, probe), call_terms);
-    if read.asked.head.stream && !read.is_array {
+    if read.outline.params.stream && !read.is_array {
         context.called.set();
     }
     let started_us = base::clock::boot_us();
@@ -282,14 +286,14 @@ async fn send(
     } else if is_here {
         // The response is already available, or the socket's owner will request it.
         call.gate().try_pass().then(UpstreamResponse::default).ok_or(Error::UpstreamUnreachable)
-    } else if read.asked.kind.is_some() {
+    } else if read.outline.kind.is_some() {
         Box::pin(send_to_endpoint(app, (read, chosen, checkout), (&path, headers, body), &call, first_token_by)).await
     } else {
         let destination = Destination { target, replica };
         app.client.send((destination, checkout), &path, headers, body.into(), call.gate(), first_token_by).await
     };
     if let (Some(replica), Err(Error::UpstreamUnreachable)) = (replica, &outcome)
-        && call.gate_status() == GateStatus::NotYet
+        && call.gate_status() == GateStatus::Pending
     {
         app.replicas.mark_unreachable(&pool.label, replica.id);
     }
@@ -300,13 +304,13 @@ async fn send(
         broken = read_ahead(app, read, upstream_response, &mut terms, &call, first_token_by).await;
     }
     upstream::record_provider_limits(&app.admission, pool, target, &outcome).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
-    context.was_sent = call.gate_status() == GateStatus::Yes;
+    context.external_us += base::clock::boot_us().saturating_sub(started_us);
+    context.was_sent = call.gate_status() == GateStatus::Passed;
     let outcome = match outcome {
         Ok(upstream_response) => broken.map_or(Ok(upstream_response), Err),
         Err(error) => Err(FailedCall::without_response(error, call.gate_status())),
     };
-    Ok(SentCall { call, terms, outcome })
+    Ok(SentCall { call, relay_options: terms, outcome })
 }
 
 /// Adds the marketplace pass to the headers of a call to a supplier, and records the deal.
@@ -339,17 +343,17 @@ fn take_decision(
     uses_batch_service: bool,
 ) -> Option<Box<Decision>> {
     let mut decision = context.decision.take()?;
-    decision.head.terms.target = Some(target.name.clone());
-    decision.head.terms.price =
+    decision.head.params.target = Some(target.name.clone());
+    decision.head.params.price =
         if uses_batch_service { decision_record::batch_service_price(price) } else { decision_record::price(price) };
     Some(decision)
 }
 
 /// Records that the upstream has responded, together with the provider's request ID.
 fn record_provider_id(app: &App, response: &UpstreamResponse, call: &mut Call, context: &mut RequestContext) {
-    context.id_at_provider = upstream::provider_request_id(response.headers()).cloned();
+    context.provider_request_id = upstream::provider_request_id(response.headers()).cloned();
     // Builds before release 3 cannot read a journal that contains this ID.
-    let journaled = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
+    let journaled = context.provider_request_id.as_ref().filter(|_| app.admission.has_release(3));
     call.mark_responded(journaled.and_then(|id| id.to_str().ok()));
 }
 
@@ -367,7 +371,7 @@ async fn read_ahead(
     let is_buffered = !is_stream && !relay::is_audio(terms, response.headers()) && !is_on_socket(read);
     if is_buffered && response.status().is_success() {
         Box::pin(buffer_response(app, response, terms, call)).await
-    } else if is_stream && read.attempts.can_retry(&read.fit.found.pool, &app.routing_policy) {
+    } else if is_stream && read.attempts.can_retry(&read.estimate.resolved.pool, &app.routing_policy) {
         // Delaying a stream is worthwhile only if another target could serve it.
         Box::pin(await_first_token(app, response, terms, first_token_deadline)).await
     } else {
@@ -389,11 +393,11 @@ async fn send_to_endpoint(
     let payload = match &read.upload {
         Some(upload) => {
             headers.insert(CONTENT_TYPE, upload.content_type());
-            Payload { pieces: upload.encode_fields(&body.to_bytes()).into(), upload: Some(upload.clone()) }
+            Payload { segments: upload.encode_fields(&body.to_bytes()).into(), upload: Some(upload.clone()) }
         }
         None => body.into(),
     };
-    let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.at.as_deref() };
+    let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.current.as_deref() };
     app.client.send((destination, checkout), path, headers, payload, call.gate(), until).await
 }
 
@@ -405,7 +409,7 @@ fn log_rejected_key(read: &ReadRequest, chosen: &ChosenTarget) {
         }
         None => "the provider rejected this target's API key; replace the key with `gateway model target key set`",
     };
-    tracing::error!(pool = %read.fit.found.pool.label, provider = %chosen.target.name, "{message}");
+    tracing::error!(pool = %read.estimate.resolved.pool.label, provider = %chosen.target.name, "{message}");
 }
 
 /// Logs a failed call with the client's request ID and the provider's request ID.
@@ -413,7 +417,7 @@ fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<Up
     let status = match outcome {
         Ok(response) if response.status().is_success() => return,
         Ok(response) => response.status().as_u16(),
-        Err(FailedCall { came: UpstreamResult::Failed { status }, .. }) => status.as_u16(),
+        Err(FailedCall { result: UpstreamResult::Failed { status }, .. }) => status.as_u16(),
         // A call without a response is logged when the request completes.
         Err(_) => return,
     };
@@ -421,7 +425,7 @@ fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<Up
     let call = read.attempts.calls;
     let provider = context.provider.as_deref();
     let key = &*read.caller.key_prefix;
-    let id_at_provider = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
+    let id_at_provider = context.provider_request_id.as_ref().and_then(|id| id.to_str().ok());
     match status {
         429 | 500.. => {
             tracing::warn!(%request_id, call, key, provider, id_at_provider, status, "an upstream request failed")
@@ -444,16 +448,16 @@ fn call_facts(
             let status = response.status();
             let may_retry = response.headers().get("x-should-retry").is_none_or(|value| value != "false");
             let is_key_rejected = !is_supplier && chosen.target.is_key_rejection(status, read.caller.key_id);
-            (UpstreamResult::Answer { status, may_retry }, is_key_rejected)
+            (UpstreamResult::Response { status, may_retry }, is_key_rejected)
         }
-        Err(broken) => (broken.came, false),
+        Err(broken) => (broken.result, false),
     };
     CallFacts {
-        came: result,
-        passed: call.gate_status(),
+        result,
+        gate_status: call.gate_status(),
         is_supplier,
-        key_is_refused: is_key_rejected,
-        is_without_credit: is_out_of_credit,
-        repeats: read.attempts.repeats,
+        is_key_rejected,
+        is_out_of_credit,
+        resends: read.attempts.resends,
     }
 }

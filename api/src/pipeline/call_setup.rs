@@ -31,10 +31,10 @@ const UNCAPPED_MAX: u64 = 1_000_000;
 
 /// A call that produced no response that can be relayed to the client.
 pub(super) struct FailedCall {
-    pub(super) came: UpstreamResult,
+    pub(super) result: UpstreamResult,
     pub(super) ending: CallEnding,
     /// The failure that the client receives if no other attempt succeeds.
-    pub(super) failed: FinalFailure,
+    pub(super) failure: FinalFailure,
 }
 
 impl FailedCall {
@@ -43,20 +43,20 @@ impl FailedCall {
         let result = match &error {
             Error::UpstreamClosed => UpstreamResult::Closed,
             Error::UpstreamUnreachable
-            | Error::UpstreamCut
+            | Error::UpstreamInterrupted
             | Error::UpstreamTimeout
             | Error::UpstreamToken
-            | Error::UpstreamProject => UpstreamResult::Nothing { may_be_repeated: true },
-            _ => UpstreamResult::Nothing { may_be_repeated: false },
+            | Error::UpstreamProject => UpstreamResult::NoResponse { may_be_repeated: true },
+            _ => UpstreamResult::NoResponse { may_be_repeated: false },
         };
         let ending = CallEnding::Unknown { by: InterruptSource::from_error(&error) };
         let (error, outcome) = match gate_status {
-            GateStatus::Yes => (error, Some(RequestOutcome::Cut)),
-            GateStatus::NotYet | GateStatus::Unprocessed(_) => (error, None),
-            GateStatus::TooLate => (Error::NodeOverloaded, None),
-            GateStatus::Barred => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
+            GateStatus::Passed => (error, Some(RequestOutcome::Interrupted)),
+            GateStatus::Pending | GateStatus::Unprocessed(_) => (error, None),
+            GateStatus::Expired => (Error::NodeOverloaded, None),
+            GateStatus::CircuitOpen => (Error::CircuitOpen { retry_after: Duration::from_secs(1) }, None),
         };
-        Self { came: result, ending, failed: FinalFailure { response: Err(error), ended: outcome } }
+        Self { result, ending, failure: FinalFailure { response: Err(error), outcome } }
     }
 }
 
@@ -69,12 +69,12 @@ pub(super) fn first_token_deadline(
     call: &Call,
     deadline: Instant,
 ) -> Instant {
-    let pool = &read.fit.found.pool;
+    let pool = &read.estimate.resolved.pool;
     let circuits = &app.routing_policy.circuits;
     if !call.is_trial() || !read.attempts.has_spare(pool, circuits, chosen) {
         return deadline;
     }
-    deadline.min(Instant::now() + chosen.target.responsiveness.trial_timeout(read.asked.head.stream))
+    deadline.min(Instant::now() + chosen.target.responsiveness.trial_timeout(read.outline.params.stream))
 }
 
 /// Waits for the first token of a stream.
@@ -99,25 +99,25 @@ pub(super) async fn await_first_token(
     .await;
     let http_status = upstream_response.status().as_u16();
     let broken = |ending, response, outcome| {
-        let failed = FinalFailure { response, ended: Some(outcome) };
-        Some(FailedCall { came: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY }, ending, failed })
+        let failed = FinalFailure { response, outcome: Some(outcome) };
+        Some(FailedCall { result: UpstreamResult::Failed { status: StatusCode::BAD_GATEWAY }, ending, failure: failed })
     };
     let is_late = first_token_by < terms.deadline && first.chunks.is_empty() && Instant::now() >= first_token_by;
-    if first.is_cut || is_late {
+    if first.is_interrupted || is_late {
         let usage = Usage { prompt: terms.meta.prompt_tokens, ..Usage::default() };
-        let error = if is_late { Error::UpstreamTimeout } else { Error::UpstreamCut };
-        let ending = CallEnding::Cut { http_status, usage, by: InterruptSource::from_error(&error) };
-        return broken(ending, Err(error), RequestOutcome::Cut);
+        let error = if is_late { Error::UpstreamTimeout } else { Error::UpstreamInterrupted };
+        let ending = CallEnding::Interrupted { http_status, usage, by: InterruptSource::from_error(&error) };
+        return broken(ending, Err(error), RequestOutcome::Interrupted);
     }
     let status = first.failure.as_ref().and_then(|failure| StatusCode::from_u16(failure.status).ok());
     match (first.failure, status) {
         (Some(failure), Some(status)) if is_retryable(status) => {
-            let ending = CallEnding::Answered { http_status: status.as_u16(), usage: Usage::default() };
+            let ending = CallEnding::Completed { http_status: status.as_u16(), usage: Usage::default() };
             let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
-            broken(ending, Ok(response), RequestOutcome::Refused)
+            broken(ending, Ok(response), RequestOutcome::Rejected)
         }
         _ => {
-            terms.first = first.chunks;
+            terms.first_chunks = first.chunks;
             None
         }
     }
@@ -134,7 +134,7 @@ pub(super) async fn buffer_response(
     let body = std::mem::take(upstream_response.body_mut());
     let whole = match relay::collect(&app.client, body, terms.deadline, app.client.first_byte_max).await {
         Ok(whole) => whole,
-        Err(error) => return Some(FailedCall::without_response(error, GateStatus::Yes)),
+        Err(error) => return Some(FailedCall::without_response(error, GateStatus::Passed)),
     };
     // For other endpoint types, as for embeddings, only an explicit error counts as a failure.
     let (client, upstream) =
@@ -149,9 +149,9 @@ pub(super) async fn buffer_response(
     let usage = usage.map_or_else(Usage::default, |usage| call.clamp_usage(usage));
     let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
     Some(FailedCall {
-        came: UpstreamResult::Failed { status },
-        ending: CallEnding::Answered { http_status: status.as_u16(), usage },
-        failed: FinalFailure { response: Ok(response), ended: Some(RequestOutcome::Refused) },
+        result: UpstreamResult::Failed { status },
+        ending: CallEnding::Completed { http_status: status.as_u16(), usage },
+        failure: FinalFailure { response: Ok(response), outcome: Some(RequestOutcome::Rejected) },
     })
 }
 
@@ -163,16 +163,16 @@ pub(super) fn call_terms(
     cache_write_percent: [u64; 2],
     context: &RequestContext,
 ) -> CallTerms {
-    let head = &read.asked.head;
-    let estimate = &read.fit;
+    let head = &read.outline.params;
+    let estimate = &read.estimate;
     let of_choices = |cap: u64| cap.saturating_mul(head.choices).saturating_add(estimate.prompt_tokens);
     let is_screened = read.screening.is_some() || !context.findings.is_empty();
     let findings = || CallFindings::new(context.findings.clone(), app.firewall_counts.clone(), read.caller.team);
     let target = &chosen.target;
     let target_price = estimate.target_prices.for_target(&chosen.target);
-    let price = target_price.or(estimate.of_kind.as_ref().map(|endpoint| &endpoint.price)).unwrap_or(&estimate.price);
+    let price = target_price.or(estimate.endpoint.as_ref().map(|endpoint| &endpoint.price)).unwrap_or(&estimate.price);
     let is_priced =
-        read.asked.kind.filter(|kind| !kind.is_like_chat()).map_or(price.is_known(), |kind| price.covers(kind));
+        read.outline.kind.filter(|kind| !kind.is_like_chat()).map_or(price.is_known(), |kind| price.covers(kind));
     CallTerms {
         streamed: head.stream,
         prompt_tokens: estimate.prompt_tokens,
@@ -180,22 +180,22 @@ pub(super) fn call_terms(
         price: price.clone(),
         tools: estimate.tools.clone(),
         is_conservative: estimate.is_budgeted && is_priced && !price.is_free() && context.deal.is_none(),
-        kind: read.asked.kind,
-        measure: estimate
-            .of_kind
+        kind: read.outline.kind,
+        usage_estimate: estimate
+            .endpoint
             .as_ref()
-            .filter(|endpoint| endpoint.measure.kind.cap.is_none())
-            .map(|endpoint| Box::new(endpoint.measure.clone())),
-        used: None,
-        in_region: price.region_percent.is_some() && target.is_regional(&estimate.found.model),
+            .filter(|endpoint| endpoint.usage.kind.output_cap_field.is_none())
+            .map(|endpoint| Box::new(endpoint.usage.clone())),
+        usage_cell: None,
+        in_region: price.region_percent.is_some() && target.is_regional(&estimate.resolved.model),
         cache_write_percent,
         cached_percent: (app.admission.waits_for_providers() && !read.is_cached())
             .then_some(chosen.target.cached_percent),
         worst_nano_usd: read.session.as_ref().map(|_| estimate.spend.cost_nano_usd),
-        learns: estimate.usage_learner(head.choices),
+        learner: estimate.usage_learner(head.choices),
         trial: chosen.trial.clone(),
         findings: is_screened.then(|| Box::new(findings())),
-        trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.asked.operation())),
+        trace: context.trace.as_ref().map(|request| CallTrace::start(request, read.outline.operation())),
         deal: context.deal.clone(),
         decision: None,
         batch: read.origin.batch_line().cloned(),
@@ -208,37 +208,37 @@ pub(super) fn relay_options(
     context: &RequestContext,
     deadline: Instant,
 ) -> RelayOptions {
-    let head = &read.asked.head;
+    let head = &read.outline.params;
     let id = context.arrival.id;
-    let EchoedParts { tools: (namespaces, custom), echo, is_base64 } = read.ahead.echoed_parts(read.source());
+    let EchoedParts { tools: (namespaces, custom), echo, is_base64 } = read.prepared.echoed_parts(read.source());
     let meta = ResponseMeta {
         id: id.to_string().trim_start_matches("req_").to_owned(),
         created_s: base::clock::wall_us() / 1_000_000,
         model: head.model.clone(),
-        prompt_tokens: read.fit.prompt_tokens,
+        prompt_tokens: read.estimate.prompt_tokens,
         wants_usage: head.wants_usage,
         is_array: read.is_array,
-        echo,
+        echoed_fields: echo,
         namespaces,
-        custom,
+        custom_tools: custom,
     };
     RelayOptions {
         id,
-        client: read.asked.wire,
+        client: read.outline.wire,
         upstream,
-        turned: rewrites,
-        usage_injected: read.asked.wire == Wire::Chat && head.stream && !head.wants_usage,
+        rewrites,
+        usage_injected: read.outline.wire == Wire::Chat && head.stream && !head.wants_usage,
         conversation: read.conversation.clone(),
         is_base64,
         meta,
-        meter: Meter::new(read.fit.found.pool.tokenizer),
-        deadline: deadline.min(Instant::now() + read.fit.found.pool.request_max),
-        lasts: None,
-        first: Vec::new(),
+        meter: Meter::new(read.estimate.resolved.pool.tokenizer),
+        deadline: deadline.min(Instant::now() + read.estimate.resolved.pool.request_max),
+        limit_status: None,
+        first_chunks: Vec::new(),
         screening: read.screening.clone(),
-        kind: read.asked.kind,
+        kind: read.outline.kind,
         cache: None,
-        on_line: None,
+        socket_call: None,
     }
 }
 
@@ -249,13 +249,13 @@ pub(super) fn intent(
     context: &RequestContext,
 ) -> Intent {
     Intent {
-        call: CallId { request: context.arrival.id, call: read.attempts.calls },
+        call: CallId { request: context.arrival.id, attempt: read.attempts.calls },
         incarnation: admitted.incarnation,
         reservation: admitted.reservation,
         epoch: admitted.epoch,
-        spent: admitted.spent,
-        pool: read.fit.found.pool.label.clone(),
-        model: read.fit.model.clone(),
+        spent: admitted.lease_tokens_spent,
+        pool: read.estimate.resolved.pool.label.clone(),
+        model: read.estimate.model.clone(),
         target: target.name.clone(),
         key_id: read.caller.key_id,
         user: read.caller.user,
@@ -263,14 +263,14 @@ pub(super) fn intent(
         session: read.session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id)),
         tag: context.tag.clone().unwrap_or_default(),
         priority: read.priority,
-        tokens_reserved: read.fit.spend.tokens,
+        tokens_reserved: read.estimate.spend.tokens,
         // A call with an unknown outcome is charged its expected cost, not the budget's worst-case reservation. In a
         // session, it is charged the full reservation.
         cost_reserved_nano_usd: match read.session {
             Some(_) => admitted.spend.cost_nano_usd,
-            None => admitted.spend.cost_nano_usd.min(read.fit.expected_spend().cost_nano_usd),
+            None => admitted.spend.cost_nano_usd.min(read.estimate.expected_spend().cost_nano_usd),
         },
-        counted: admitted.counted,
+        counted: admitted.counted_quotas,
         started_wall_us: base::clock::wall_us(),
     }
 }

@@ -71,7 +71,7 @@ impl Renewal {
 /// WebSocket do not.
 fn needs_connection(read: &ReadRequest) -> bool {
     let is_websocket =
-        read.origin.is_realtime() || read.asked.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket);
+        read.origin.is_realtime() || read.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket);
     !is_websocket && !read.is_cached() && !read.uses_batch_service()
 }
 
@@ -83,13 +83,13 @@ pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget
     if !needs_connection(read) || read.attempts.replicas.need.is_some() || !app.client.is_cold(destination) {
         return;
     }
-    let mut pools = std::iter::once(read.fit.found.pool.label.clone()).chain(chosen.own_pool(&app.admission));
-    let is_worthwhile =
-        pools.any(|pool| app.admission.is_slow_to_renew(&pool, &read.fit.tenants, decision_record::spend(app, read)));
+    let mut pools = std::iter::once(read.estimate.resolved.pool.label.clone()).chain(chosen.own_pool(&app.admission));
+    let is_worthwhile = pools
+        .any(|pool| app.admission.is_slow_to_renew(&pool, &read.estimate.tenants, decision_record::spend(app, read)));
     if is_worthwhile && app.routing_policy.circuits.status(&chosen.target.name) == CircuitStatus::Closed {
         let started_us = base::clock::boot_us();
         Box::pin(app.client.warm_up(destination)).await;
-        context.outside_us += base::clock::boot_us().saturating_sub(started_us);
+        context.external_us += base::clock::boot_us().saturating_sub(started_us);
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) async fn connect(
     kept: Option<Checkout>,
     context: &mut RequestContext,
 ) -> ConnectOutcome {
-    let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.at.as_deref() };
+    let destination = Destination { target: &chosen.target, replica: read.attempts.replicas.current.as_deref() };
     if !needs_connection(read) || !destination.is_remote() {
         return ConnectOutcome { checkout: None, has_waited: false };
     }
@@ -121,7 +121,7 @@ pub(super) async fn connect(
     context.decision = pending.decision.take();
     let elapsed = started.elapsed();
     // This time counts neither as the gateway's overhead nor against the request's maximum queue time.
-    context.outside_us += u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+    context.external_us += u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     read.wait_until = read.wait_until.map(|until| until + elapsed);
     ConnectOutcome { checkout, has_waited: true }
 }
@@ -155,7 +155,7 @@ pub(super) async fn renew(
     routed.read.renewal = Some(Box::new(Renewal {
         earlier_wait: expired.wait,
         expired: ExpiredAdmission::new(expired),
-        age: context.wait + Duration::from_micros(context.outside_us),
+        age: context.wait + Duration::from_micros(context.external_us),
         until: Instant::now() + routed.read.max_wait.max(RENEWAL_WAIT_MIN),
     }));
     let mut renewing = pin!(admit(app, routed, context));

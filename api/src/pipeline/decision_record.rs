@@ -24,7 +24,7 @@ const UNQUEUED_US_MAX: u64 = 100_000;
 /// A pending admission. Dropping it before the decision records that the client disconnected.
 pub(super) struct PendingAdmission<'a> {
     app: &'a App,
-    began_us: u64,
+    started_us: u64,
     /// The record being built, or `None` if decisions are not recorded.
     decision: Option<Box<Decision>>,
 }
@@ -32,30 +32,34 @@ pub(super) struct PendingAdmission<'a> {
 impl<'a> PendingAdmission<'a> {
     pub(super) fn start(app: &'a App, read: &ReadRequest, context: &RequestContext, started_us: u64) -> Self {
         let decision = app.writes_decisions(started_us).then(|| {
-            let estimate = &read.fit;
+            let estimate = &read.estimate;
             let caller = &read.caller;
             let terms = DecisionParams {
                 model: Some(estimate.model.clone()),
                 pool: Some(match read.uses_batch_service() {
-                    true => Admission::service_pool(&estimate.found.pool.label),
-                    false => estimate.found.pool.label.clone(),
+                    true => Admission::service_pool(&estimate.resolved.pool.label),
+                    false => estimate.resolved.pool.label.clone(),
                 }),
                 target: None,
                 priority: read.priority.0,
-                chose_priority: read.priority != app.timed_priorities.for_caller(caller).unwrap_or(caller.priority),
+                chose_priority: read.priority != app.scheduled_priorities.for_caller(caller).unwrap_or(caller.priority),
                 wait_ms_max: micros(read.max_wait) / 1_000,
                 price: price(&estimate.price),
             };
             Box::new(Decision {
-                head: Head { who: caller_ids(caller), terms, limit: None, refusal: None },
+                head: Head { caller: caller_ids(caller), params: terms, limit: None, rejection: None },
                 request: context.arrival.id.0,
-                call: read.attempts.calls,
+                attempt: read.attempts.calls,
                 // Filled in at the end of admission, which reads the clock anyway.
                 at_us: 0,
-                facts: DecisionDetails { size: Some(size(app, read)), wait: Wait::default(), end: AttemptEnd::Left },
+                details: DecisionDetails {
+                    size: Some(size(app, read)),
+                    wait: Wait::default(),
+                    end: AttemptEnd::ClientDisconnected,
+                },
             })
         });
-        Self { app, began_us: started_us, decision }
+        Self { app, started_us, decision }
     }
 
     /// Returns the decision that was made at wall-clock time `wall_us`. The outcome of the call is added later.
@@ -67,16 +71,19 @@ impl<'a> PendingAdmission<'a> {
     ) -> Option<Box<Decision>> {
         let mut decision = self.decision.take()?;
         let admission = &self.app.admission;
-        if let (Ok(admitted), Some(size)) = (outcome, &mut decision.facts.size) {
+        if let (Ok(admitted), Some(size)) = (outcome, &mut decision.details.size) {
             size.reserved = admitted.spend.into();
         }
         if outcome.as_ref().is_ok_and(|admitted| admitted.path == AdmissionPath::Local) {
             decision.at_us = wall_us;
             return Some(decision);
         }
-        let us = base::clock::boot_us().saturating_sub(self.began_us);
+        let us = base::clock::boot_us().saturating_sub(self.started_us);
         let pools = || -> Vec<Arc<str>> {
-            [routed.read.fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
+            [routed.read.estimate.resolved.pool.label.clone()]
+                .into_iter()
+                .chain(routed.chosen.own_pool(admission))
+                .collect()
         };
         let round_us_max = UNQUEUED_US_MAX + micros(admission.decision_time());
         let mut cause = WaitCause::Leader;
@@ -94,13 +101,14 @@ impl<'a> PendingAdmission<'a> {
                     cause = WaitCause::Capacity;
                 }
                 if let Some((limit, details)) =
-                    admission.limit_for_rejection(rejection, &pools(), &routed.read.fit.tenants)
+                    admission.limit_for_rejection(rejection, &pools(), &routed.read.estimate.tenants)
                 {
-                    (decision.head.limit, decision.facts.end) = (Some(Box::new(limit)), AttemptEnd::Refused(details));
+                    (decision.head.limit, decision.details.end) =
+                        (Some(Box::new(limit)), AttemptEnd::Rejected(details));
                 }
             }
         }
-        (decision.at_us, decision.facts.wait) = (wall_us.saturating_sub(us), Wait { for_what: cause, us, position });
+        (decision.at_us, decision.details.wait) = (wall_us.saturating_sub(us), Wait { cause, us, position });
         Some(decision)
     }
 }
@@ -108,11 +116,11 @@ impl<'a> PendingAdmission<'a> {
 impl Drop for PendingAdmission<'_> {
     fn drop(&mut self) {
         let Some(mut decision) = self.decision.take() else { return };
-        let us = base::clock::boot_us().saturating_sub(self.began_us);
+        let us = base::clock::boot_us().saturating_sub(self.started_us);
         decision.at_us = base::clock::wall_us().saturating_sub(us);
-        decision.facts.wait = Wait { for_what: WaitCause::Capacity, us, position: 0 };
+        decision.details.wait = Wait { cause: WaitCause::Capacity, us, position: 0 };
         decision.head.limit =
-            self.app.admission.binding_pool_limit(decision.head.terms.pool.as_slice(), None).map(Box::new);
+            self.app.admission.binding_pool_limit(decision.head.params.pool.as_slice(), None).map(Box::new);
         self.app.decisions.record_disconnect(*decision);
     }
 }
@@ -120,21 +128,21 @@ impl Drop for PendingAdmission<'_> {
 /// Returns the amount that the request currently needs from the limits.
 pub(super) fn spend(app: &App, read: &ReadRequest) -> Spend {
     if app.admission.waits_for_providers() {
-        counted_spend::expected_spend(read.fit.spend, read.fit.prompt_tokens, &read.fit.found.pool)
+        counted_spend::expected_spend(read.estimate.spend, read.estimate.prompt_tokens, &read.estimate.resolved.pool)
     } else {
-        read.fit.spend
+        read.estimate.spend
     }
 }
 
 fn size(app: &App, read: &ReadRequest) -> RequestSize {
-    let estimate = &read.fit;
+    let estimate = &read.estimate;
     let minimum = estimate.cap_with_reasoning(typical_output::INITIAL_OUTPUT_TOKENS);
     RequestSize {
         prompt_tokens: estimate.prompt_tokens,
         reserved: spend(app, read).into(),
         expected_nano_usd: estimate.expected_spend().cost_nano_usd,
-        least_tokens: estimate.quota_needed(QuotaWindow::Day.tokens(), minimum),
-        least_nano_usd: estimate.quota_needed(QuotaWindow::Day.budget(), minimum),
+        min_tokens: estimate.quota_needed(QuotaWindow::Day.tokens(), minimum),
+        min_nano_usd: estimate.quota_needed(QuotaWindow::Day.budget(), minimum),
     }
 }
 

@@ -23,7 +23,7 @@ const PREEMPT_AFTER: Duration = Duration::from_millis(200);
 
 /// Finds a supplier for a request that was routed to a marketplace target.
 pub(super) async fn find_supplier(app: &App, read: &ReadRequest, target: &Target) -> Result<Arc<Target>, Error> {
-    let model = &target.upstream_model(&read.fit.found.model);
+    let model = &target.upstream_model(&read.estimate.resolved.model);
     let found = app.marketplace.suppliers(model, &read.caller).await?;
     let is_open = |target: &Target| {
         let circuit_status = app.routing_policy.circuits.status(&target.name);
@@ -36,14 +36,14 @@ pub(super) async fn find_supplier(app: &App, read: &ReadRequest, target: &Target
         } else {
             "every supplier that offers this model has failed"
         };
-        Error::NoSupplier { why: reason.to_owned() }
+        Error::NoSupplier { reason: reason.to_owned() }
     })
 }
 
 /// Returns whether the rejection means that today's free tier for suppliers is exhausted. The model's other targets may
 /// still serve the request.
 pub(super) fn is_free_tier_spent(rejection: &Rejection) -> bool {
-    matches!(rejection, Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. } if *scope == FREE_TIER)
+    matches!(rejection, Rejection::Tenant { scope, .. } | Rejection::QuotaReserved { scope, .. } if *scope == FREE_TIER)
 }
 
 /// Returns the pass headers and the deal for a call to a supplier.
@@ -73,7 +73,7 @@ pub(super) async fn admit_with_preemption(
     routed: &mut RoutedRequest,
     called: &CalledFlag,
 ) -> Result<Box<AdmissionPermit>, Rejection> {
-    let pool = routed.read.fit.found.pool.label.clone();
+    let pool = routed.read.estimate.resolved.pool.label.clone();
     let mut pending = pin!(admit_with_pings(app, routed, called));
     match tokio::time::timeout(PREEMPT_AFTER + app.admission.decision_time(), &mut pending).await {
         Ok(done) => done,

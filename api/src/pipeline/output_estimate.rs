@@ -15,8 +15,8 @@ const LIMIT_DIVISOR: u64 = 8;
 
 /// Returns a smaller reservation to try, or `None` if the rejection is not caused by the estimate.
 pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, rejection: &Rejection) -> Option<Spend> {
-    let Rejection::NeverFits { dimension, most, of, .. } = *rejection else { return None };
-    if routed.read.asked.head.output_max.is_some() {
+    let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = *rejection else { return None };
+    if routed.read.outline.params.output_max.is_some() {
         return None;
     }
     fit_into(spend, dimension, most, rate_limit(app, routed, dimension, of).map_or(most, |limit| limit.burst))
@@ -24,11 +24,11 @@ pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, re
 
 /// Adds the request's size and the per-minute limit to a rejection by a token rate limit that can never admit it.
 pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend, rejection: Rejection) -> Rejection {
-    let Rejection::NeverFits { dimension, most, of, .. } = rejection else { return rejection };
+    let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = rejection else { return rejection };
     let input = spend.tokens.saturating_sub(spend.output_tokens);
     let (input, output) = match dimension {
         // Without `max_tokens`, the output estimate is lowered as needed, so only the input can be too large.
-        Dimension::Tokens if routed.read.asked.head.output_max.is_some() => (input, spend.output_tokens),
+        Dimension::Tokens if routed.read.outline.params.output_max.is_some() => (input, spend.output_tokens),
         Dimension::Tokens | Dimension::InputTokens => (input, 0),
         Dimension::OutputTokens => (0, spend.output_tokens),
         _ => return rejection,
@@ -38,19 +38,20 @@ pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend,
         rate_limit(app, routed, dimension, of).filter(|limit| [limit.request_max(), limit.burst].contains(&most));
     let per_minute = limit.map(|limit| BucketLimit { burst: 0, ..limit }.request_max());
     let oversize = (input.saturating_add(output) > most).then_some(Oversize { input, output, per_minute });
-    Rejection::NeverFits { dimension, most, of, oversize }
+    Rejection::NeverFits { dimension, limit: most, owner: of, oversize }
 }
 
 /// Returns the owner's rate limit from memory. For a model, this is the limit of the model or of its target, whichever
 /// has the smaller burst.
 fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: LimitOwner) -> Option<BucketLimit> {
-    let estimate = &routed.read.fit;
+    let estimate = &routed.read.estimate;
     let rate = Dimension::RATES.iter().position(|rate| *rate == dimension)?;
     match owner {
         LimitOwner::Caller(scope) => estimate.tenants.iter().find(|limits| limits.scope == scope)?.rates()[rate],
         LimitOwner::Model | LimitOwner::UncheckedKeys => {
-            let pools = [estimate.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
-            pools.filter_map(|pool| app.board.limits(&pool)?.rates()[rate]).min_by_key(|limit| limit.burst)
+            let pools =
+                [estimate.resolved.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(&app.admission));
+            pools.filter_map(|pool| app.limit_status.limits(&pool)?.rates()[rate]).min_by_key(|limit| limit.burst)
         }
     }
 }

@@ -30,7 +30,7 @@ const TOOL_MODELS_MAX: usize = 8;
 /// A request before any policy has changed it.
 pub(super) struct OriginalRequest {
     pub(super) route: Route,
-    pub(super) asked: Arc<RequestOutline>,
+    pub(super) outline: Arc<RequestOutline>,
     pub(super) body: Bytes,
     /// The name that the client requested.
     pub(super) name: Arc<str>,
@@ -52,7 +52,7 @@ pub(super) struct AppliedPolicy {
 
 /// A request in the form that one model may receive.
 pub(super) struct ScreenedRequest {
-    pub(super) asked: Arc<RequestOutline>,
+    pub(super) outline: Arc<RequestOutline>,
     pub(super) body: Bytes,
     pub(super) screening: Option<Arc<ResponseRules>>,
     pub(super) policy: AppliedPolicy,
@@ -70,7 +70,7 @@ impl AppliedPolicy {
         original: &OriginalRequest,
         model: ModelNames,
     ) -> Result<Self, Error> {
-        let OriginalRequest { asked, body, .. } = original;
+        let OriginalRequest { outline: asked, body, .. } = original;
         let has_tools = asked.tool_lists(body).next().is_some();
         let is_restricted = (has_tools || asked.has_extra_model_fields) && model_policy::depends_on_model(app, caller);
         let of_tools = match has_tools && is_restricted {
@@ -99,14 +99,14 @@ impl AppliedPolicy {
         original: &OriginalRequest,
         context: &mut RequestContext,
     ) -> Result<ScreenedRequest, Error> {
-        let (outline, body) = match original.asked.has_extra_model_fields {
+        let (outline, body) = match original.outline.has_extra_model_fields {
             true => Box::pin(omit_overrides(app, caller, original, self.omits_routing, context)).await?,
-            false => (original.asked.clone(), original.body.clone()),
+            false => (original.outline.clone(), original.body.clone()),
         };
         let rules = (caller, tokenizer, self.screen.clone());
         let (outline, body, screening) =
             request_rules::screen_request(app, &original.route, rules, outline, body, context).await?;
-        Ok(ScreenedRequest { asked: outline, body, screening, policy: self })
+        Ok(ScreenedRequest { outline, body, screening, policy: self })
     }
 }
 
@@ -143,18 +143,18 @@ impl ScreenedRequest {
         loop {
             let pool = found.pool.clone();
             let body = (&self.body, attached);
-            let estimate = estimate_cost(app, (caller, session), &self.asked, body, found, model.clone()).await?;
-            if Arc::ptr_eq(&estimate.found.pool, &pool) {
+            let estimate = estimate_cost(app, (caller, session), &self.outline, body, found, model.clone()).await?;
+            if Arc::ptr_eq(&estimate.resolved.pool, &pool) {
                 return Ok((self, estimate));
             }
-            let before = self.asked.clone();
-            let larger = (estimate.found.model.clone(), &estimate.found);
+            let before = self.outline.clone();
+            let larger = (estimate.resolved.model.clone(), &estimate.resolved);
             self = Box::pin(self.move_to(app, caller, original, larger, context)).await?;
-            if Arc::ptr_eq(&before, &self.asked) {
+            if Arc::ptr_eq(&before, &self.outline) {
                 return Ok((self, estimate));
             }
             // Redaction changed the number of tokens.
-            found = estimate.found;
+            found = estimate.resolved;
         }
     }
 }
@@ -173,7 +173,7 @@ impl ReadRequest {
         context: &mut RequestContext,
     ) -> Result<(), Error> {
         let current = ScreenedRequest {
-            asked: self.asked.clone(),
+            outline: self.outline.clone(),
             body: self.body.clone(),
             screening: self.screening.clone(),
             policy: self.policy.clone(),
@@ -182,20 +182,20 @@ impl ReadRequest {
         let payer = (&self.caller, self.session.as_deref());
         let request = (&self.original, attachments(self.upload.as_deref(), &self.origin));
         let (screened, estimate) = screened.estimate(app, payer, request, (model, found), context).await?;
-        if !Arc::ptr_eq(&screened.asked, &self.asked) {
-            self.ahead = PreparedRequest::default();
+        if !Arc::ptr_eq(&screened.outline, &self.outline) {
+            self.prepared = PreparedRequest::default();
         }
-        context.pool = Some(estimate.found.pool.label.clone());
-        ScreenedRequest { asked: self.asked, body: self.body, screening: self.screening, policy: self.policy } =
+        context.pool = Some(estimate.resolved.pool.label.clone());
+        ScreenedRequest { outline: self.outline, body: self.body, screening: self.screening, policy: self.policy } =
             screened;
-        self.fit = estimate;
+        self.estimate = estimate;
         Ok(())
     }
 }
 
 /// Checks the models that the request's tools name, and returns them.
 async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalRequest) -> Result<Vec<ModelNames>, Error> {
-    let outline = original.asked.clone();
+    let outline = original.outline.clone();
     let named = move |body: &[u8]| outline.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
     let names = scan_off_reactor(&original.body, named).await?;
     if names.len() > TOOL_MODELS_MAX {
@@ -221,13 +221,13 @@ async fn omit_overrides(
     context: &mut RequestContext,
 ) -> Result<(Arc<RequestOutline>, Bytes), Error> {
     let stripped = scan_off_reactor(&original.body, move |body| without_overrides(body, omit_routing)).await?;
-    let Some((body, omitted)) = stripped else { return Ok((original.asked.clone(), original.body.clone())) };
+    let Some((body, omitted)) = stripped else { return Ok((original.outline.clone(), original.body.clone())) };
     for name in omitted {
-        if !context.without_counterpart.iter().any(|known| known == name) {
-            context.without_counterpart.push(name.to_owned());
+        if !context.unsupported_options.iter().any(|known| known == name) {
+            context.unsupported_options.push(name.to_owned());
         }
     }
-    let body = app.bodies.memory.track_body(caller.key_id, body.into())?;
+    let body = app.body_limits.memory.track_body(caller.key_id, body.into())?;
     let route = original.route.clone();
     let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body))

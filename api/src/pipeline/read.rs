@@ -35,11 +35,11 @@ pub(super) async fn read(
     context: &mut RequestContext,
 ) -> Result<Box<ReadRequest>, Error> {
     let IdentifiedRequest { route, origin, mut caller, mut headers, uri, body, upload } = *identified;
-    let (mut body, files) = body::collect_any(&app.bodies, (&route, &headers), body, context).await?;
+    let (mut body, files) = body::collect_any(&app.body_limits, (&route, &headers), body, context).await?;
     let upload = upload.or(files);
     // Parsed JSON can be many times larger than its text, so its memory is reserved before anything parses the body.
     let input = Input::from_route(&route);
-    let mut parsing = body::reserve_for_parsing(&app.bodies.memory, caller.key_id, input, &body).await?;
+    let mut parsing = body::reserve_for_parsing(&app.body_limits.memory, caller.key_id, input, &body).await?;
     let end_user = match caller.end_user_source() {
         Some(_) => Box::pin(end_user::extract(app, &mut caller, &mut headers, &mut body, context)).await?,
         None => None,
@@ -51,13 +51,14 @@ pub(super) async fn read(
     let priority = choose_priority(app, &origin, &caller, &headers, &outline)?;
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
 
-    let model: Arc<str> = outline.head.model.as_str().into();
-    let Resolution { name, requested, found, receiver } = resolve_model(app, &origin, &caller, &model).await?;
+    let model: Arc<str> = outline.params.model.as_str().into();
+    let Resolution { name, requested, resolved: found, receiver } =
+        resolve_model(app, &origin, &caller, &model).await?;
     context.pool = Some(found.pool.label.clone());
     context.model = Some(model.clone());
     let unscreened_body = keep_for_cache(app, &origin, &caller, &body, context);
     let transcribers = check_transcribers(app, &caller, &outline)?;
-    let original = OriginalRequest { route, asked: outline, body, name, requested, transcribers };
+    let original = OriginalRequest { route, outline, body, name, requested, transcribers };
     let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
     let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
     trace_content(context, &screened);
@@ -67,34 +68,34 @@ pub(super) async fn read(
     context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let payer = (&caller, session.as_deref());
     let request = (&original, attachments(upload.as_deref(), &origin));
-    let (ScreenedRequest { asked: outline, body, screening, policy }, estimate) =
+    let (ScreenedRequest { outline, body, screening, policy }, estimate) =
         screened.estimate(app, payer, request, (model, found), context).await?;
-    context.pool = Some(estimate.found.pool.label.clone());
-    if estimate.found.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.found.pool.label, &[]) {
+    context.pool = Some(estimate.resolved.pool.label.clone());
+    if estimate.resolved.pool.replicas.is_some() && !app.replicas.has_ready(&estimate.resolved.pool.label, &[]) {
         // A replica must start first, so a request that sets no wait time gets the maximum.
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
     }
 
-    let forwarded =
-        upstream::forwardable_headers(&headers, outline.wire.family(), &app.pools.client_headers(), &app.held_back);
+    let family = outline.wire.family();
+    let forwarded = upstream::forwardable_headers(&headers, family, &app.pools.client_headers(), &app.withheld_headers);
     let mut read = Box::new(ReadRequest {
         origin,
         caller,
-        presented: PresentedCredentials { headers: HeaderMap::new(), uri, end_user },
+        credentials: PresentedCredentials { headers: HeaderMap::new(), uri, end_user },
         is_array: original.route.is_array,
         original,
         policy,
         session,
         headers: forwarded,
         body,
-        asked: outline,
+        outline,
         conversation,
         priority,
         max_wait,
         wait_until: None,
-        fit: estimate,
+        estimate,
         attempts: Attempts::default(),
-        ahead: PreparedRequest::default(),
+        prepared: PreparedRequest::default(),
         parsing: parsing.into_cost(),
         renewal: None,
         checkout: None,
@@ -106,14 +107,14 @@ pub(super) async fn read(
         Box::pin(cache::lookup(app, &mut read, (&headers, &body), context)).await;
     }
     read.attempts = plan_attempts(app, &read, affinity);
-    read.presented.headers = headers;
+    read.credentials.headers = headers;
     Ok(read)
 }
 
 /// Decides which targets and fallback models may serve the request.
 fn plan_attempts(app: &App, read: &ReadRequest, conversation: Option<Conversation>) -> Attempts {
     if read.is_cached() {
-        return Attempts::for_target(app.caches.target.clone());
+        return Attempts::for_target(app.cache_settings.target.clone());
     }
     // The requested model's fallbacks apply even if a long prompt has moved the request to a larger model.
     let with_fallbacks = || Attempts::new(&read.original.requested.pool);
@@ -124,7 +125,7 @@ fn plan_attempts(app: &App, read: &ReadRequest, conversation: Option<Conversatio
         // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
         Origin::Buyer => Attempts::default(),
     };
-    attempts.streamed = read.asked.head.stream;
+    attempts.streamed = read.outline.params.stream;
     attempts.conversation = conversation;
     attempts
 }
@@ -146,16 +147,16 @@ async fn parse(
     .await??;
     let body = match plain {
         None => body.clone(),
-        Some(PlainRequest { body, tag, left_out }) => {
+        Some(PlainRequest { body, tag, omitted: left_out }) => {
             // A tag in the headers takes precedence over a tag in the body.
             if matches!(context.tag, Ok(None)) {
                 context.tag = Ok(tag.and_then(|tag| read_tag(&tag).ok()?));
             }
-            context.without_counterpart.extend(left_out.into_iter().map(str::to_owned));
+            context.unsupported_options.extend(left_out.into_iter().map(str::to_owned));
             body.into()
         }
     };
-    context.without_counterpart.extend(unsupported_litellm_headers(headers));
+    context.unsupported_options.extend(unsupported_litellm_headers(headers));
     Ok((Arc::new(outline), body))
 }
 
@@ -168,12 +169,12 @@ fn choose_priority(
     outline: &RequestOutline,
 ) -> Result<Priority, Error> {
     let scheduled = match origin {
-        Origin::Client | Origin::Realtime(_) => app.timed_priorities.for_caller(caller),
+        Origin::Client | Origin::Realtime(_) => app.scheduled_priorities.for_caller(caller),
         Origin::Batch(_) => return Ok(Priority::BATCH),
         // A schedule must not raise a buyer above the gateway's own clients.
         Origin::Buyer => None,
     };
-    priority::choose(caller, scheduled, headers, outline.head.service, app.priorities)
+    priority::choose(caller, scheduled, headers, outline.params.service_tier, app.priorities)
 }
 
 /// The model that the client requested and the model that receives the request. They differ only in a realtime session
@@ -184,7 +185,7 @@ struct Resolution {
     /// The model that `name` resolves to.
     requested: ResolvedModel,
     /// The model that receives the request.
-    found: ResolvedModel,
+    resolved: ResolvedModel,
     /// The names under which policy applies to `resolved`.
     receiver: ModelNames,
 }
@@ -194,8 +195,13 @@ async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<
     if let Origin::Realtime(line) = origin {
         // A realtime session stays at the model that accepted it.
         let requested = model_policy::check_realtime_route(app, caller, line)?;
-        let receiver = ModelNames::new(line.model.clone(), &line.found);
-        return Ok(Resolution { name: line.asked.clone(), requested, found: line.found.clone(), receiver });
+        let receiver = ModelNames::new(line.model.clone(), &line.resolved);
+        return Ok(Resolution {
+            name: line.requested_name.clone(),
+            requested,
+            resolved: line.resolved.clone(),
+            receiver,
+        });
     }
     let found = match find(app, caller, model) {
         // The model may have just been added to the cluster.
@@ -206,7 +212,7 @@ async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<
         found => found?,
     };
     let receiver = ModelNames::new(model.clone(), &found);
-    Ok(Resolution { name: model.clone(), requested: found.clone(), found, receiver })
+    Ok(Resolution { name: model.clone(), requested: found.clone(), resolved: found, receiver })
 }
 
 /// Returns the unscreened body for the cache key, if the request may use the response cache.
@@ -217,7 +223,7 @@ fn keep_for_cache(
     body: &Bytes,
     context: &mut RequestContext,
 ) -> Option<Bytes> {
-    if !origin.may_use_cache() || !app.caches.may_have_cache(caller) {
+    if !origin.may_use_cache() || !app.cache_settings.may_have_cache(caller) {
         return None;
     }
     // The version is read before screening, so that the cache can detect rules that changed in the meantime.
@@ -228,7 +234,7 @@ fn keep_for_cache(
 /// Checks and returns the transcription model, if the request transcribes speech in a realtime session.
 fn check_transcribers(app: &App, caller: &Caller, outline: &RequestOutline) -> Result<Vec<ModelNames>, Error> {
     match outline.kind == Some(&REALTIME_TRANSCRIPTION) {
-        true => model_policy::check_secondary(app, caller, &outline.head.model),
+        true => model_policy::check_secondary(app, caller, &outline.params.model),
         false => Ok(Vec::new()),
     }
 }
@@ -236,9 +242,9 @@ fn check_transcribers(app: &App, caller: &Caller, outline: &RequestOutline) -> R
 /// Adds the request's content to its trace. It takes the screened request, so that redacted text is never exported.
 fn trace_content(context: &RequestContext, request: &ScreenedRequest) {
     if let Some(trace) = &context.trace
-        && request.asked.kind.is_none()
+        && request.outline.kind.is_none()
     {
-        trace.capture_request(request.asked.wire, &request.body, request.screening.is_some());
+        trace.capture_request(request.outline.wire, &request.body, request.screening.is_some());
     }
 }
 
@@ -246,10 +252,10 @@ fn trace_content(context: &RequestContext, request: &ScreenedRequest) {
 /// the body, so it is skipped if routing has no choice.
 async fn identify_conversation(request: &ScreenedRequest, pool: &Pool) -> Result<Option<Conversation>, Error> {
     let has_choice = pool.targets.len() > 1 || pool.accounts.is_some();
-    if request.asked.kind.is_some() || !has_choice {
+    if request.outline.kind.is_some() || !has_choice {
         return Ok(None);
     }
-    let outline = request.asked.clone();
+    let outline = request.outline.clone();
     scan_off_reactor(&request.body, move |body| Conversation::from_request(&outline, body)).await
 }
 
@@ -265,7 +271,7 @@ async fn find_session(
         return Ok(line.session().map(Box::new));
     }
     let Some(terms) = caller.session else { return Ok(None) };
-    let named = RequestedSession::read(headers, || request.asked.user_id(&request.body))?;
+    let named = RequestedSession::read(headers, || request.outline.user_id(&request.body))?;
     Ok(Box::pin(app.admission.resolve_session(caller.key_id, terms, &named)).await?.map(Box::new))
 }
 

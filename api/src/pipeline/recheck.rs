@@ -60,24 +60,24 @@ pub(super) async fn recheck(
         Origin::Client | Origin::Batch(_) | Origin::Buyer => model_policy::find(app, &caller, &read.original.name)?,
     };
     if !read.original.transcribers.is_empty() {
-        model_policy::check_secondary(app, &caller, &read.asked.head.model)?;
+        model_policy::check_secondary(app, &caller, &read.outline.params.model)?;
     }
     if read.origin.is_realtime() || is_on_route(read, &requested) && is_target_allowed(app, read, chosen, &earlier) {
         let policy = AppliedPolicy::current(app, &caller, &read.original, read.policy.model.clone()).await?;
-        let estimate = &read.fit;
+        let estimate = &read.estimate;
         let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
-            && caller.tenants_for(&[&estimate.model, &estimate.found.model, &estimate.found.pool.label])
+            && caller.tenants_for(&[&estimate.model, &estimate.resolved.model, &estimate.resolved.pool.label])
                 == estimate.tenants;
         if has_same_payer && policy.has_same_effect(&read.policy) {
             return Ok(RecheckOutcome::Send);
         }
         // The cost of a cached response or a supplier's response is not estimated from the model alone.
         if !read.is_cached() && chosen.target.supplier.is_none() {
-            let pool = estimate.found.pool.clone();
-            let same_model = (estimate.model.clone(), estimate.found.clone());
+            let pool = estimate.resolved.pool.clone();
+            let same_model = (estimate.model.clone(), estimate.resolved.clone());
             bypass_cache(read, context);
             read.move_to(app, policy.model.name(), same_model, context).await?;
-            if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.fit.found.pool) {
+            if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.estimate.resolved.pool) {
                 return Ok(RecheckOutcome::Renew);
             }
         }
@@ -92,7 +92,7 @@ pub(super) async fn recheck(
 
 /// Identifies the caller again. While the key stores are down, the last known caller remains valid.
 async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
-    let PresentedCredentials { headers, uri, end_user } = &read.presented;
+    let PresentedCredentials { headers, uri, end_user } = &read.credentials;
     let group = RouteGroup::for_route(&read.original.route);
     let found = match &read.origin {
         Origin::Batch(line) => line.caller().await,
@@ -112,7 +112,7 @@ async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext)
 /// Returns whether the requested name still resolves to the model that the request is about to use.
 fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
     let earlier = &read.original.requested;
-    let is_at_primary = read.fit.found.pool.label == earlier.pool.label;
+    let is_at_primary = read.estimate.resolved.pool.label == earlier.pool.label;
     let has_same_alternatives =
         requested.pool.fallback == earlier.pool.fallback && requested.pool.larger_model == earlier.pool.larger_model;
     requested.model == earlier.model
@@ -122,17 +122,18 @@ fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
 
 /// Returns whether the chosen target is still configured and may serve the caller.
 fn is_target_allowed(app: &App, read: &ReadRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
-    let ReadRequest { caller, fit, .. } = read;
+    let ReadRequest { caller, estimate: fit, .. } = read;
     if read.is_cached() {
         return caller.regions() == earlier.regions();
     }
     if chosen.target.supplier.is_some() {
         return caller.regions() == earlier.regions()
             && app.marketplace.denial_reason(caller).is_none()
-            && app.pools.find(&fit.found.model).is_some_and(|found| found.pool.buys);
+            && app.pools.find(&fit.resolved.model).is_some_and(|found| found.pool.has_marketplace_target);
     }
-    let current = app.pools.current_target(&fit.found, &chosen.target);
-    current.is_some_and(|target| caller.regions().is_none_or(|regions| target.is_in_regions(regions, &fit.found.model)))
+    let current = app.pools.current_target(&fit.resolved, &chosen.target);
+    current
+        .is_some_and(|target| caller.regions().is_none_or(|regions| target.is_in_regions(regions, &fit.resolved.model)))
 }
 
 /// Keeps the request out of the response cache, whose key was computed under the earlier policy.

@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns what a request needs from a replica: room for its prompt and a typical response. The typical length is used
 /// because agents set caps that they rarely reach.
 pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
-    if read.asked.kind.is_some_and(|kind| kind.sent == RequestEncoding::Socket) {
+    if read.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket) {
         return Err(Error::invalid(
             "model",
             "Models with self-hosted replicas do not support Realtime sessions. Use another model.",
@@ -35,9 +35,9 @@ pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<Re
         );
         return Err(Error::UpstreamUnreachable);
     }
-    let outline = read.asked.clone();
-    let estimate = &read.fit;
-    let Prefixes { hashes, continues } =
+    let outline = read.outline.clone();
+    let estimate = &read.estimate;
+    let Prefixes { hashes, is_continuation: continues } =
         off_reactor(&read.body, move |body| Prefixes::from_request(&outline, body)).await?;
     let all_bytes = hashes.last().map_or(1, |(bytes, _)| *bytes);
     let prefix =
@@ -46,8 +46,8 @@ pub(super) async fn replica_need(app: &App, read: &ReadRequest) -> Result<Arc<Re
         prompt_tokens: estimate.prompt_tokens,
         output_tokens: estimate
             .output_max
-            .min(estimate.found.pool.typical_output.tokens())
-            .saturating_mul(read.asked.head.choices),
+            .min(estimate.resolved.pool.typical_output.tokens())
+            .saturating_mul(read.outline.params.choices),
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues,
         // Batch lines have the lowest priority, so they neither get nor consume a team's share.
@@ -64,8 +64,8 @@ pub(super) async fn admit_with_pings(
     called: &CalledFlag,
 ) -> Result<Box<AdmissionPermit>, Rejection> {
     let read = &routed.read;
-    let pool = routed.read.fit.found.pool.label.clone();
-    let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
+    let pool = routed.read.estimate.resolved.pool.label.clone();
+    let takes_pings = read.attempts.replicas.need.is_some() && read.outline.params.stream && !read.is_array;
     let mut pending = pin!(request_capacity(app, routed));
     while takes_pings && !app.replicas.has_ready(&pool, &[]) {
         if app.replicas.is_starting(&pool) {
@@ -81,9 +81,9 @@ pub(super) async fn admit_with_pings(
 
 /// Looks up the address of the replica that a request was admitted to. Returns false if there is none.
 pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &AdmissionPermit) -> bool {
-    let pool = &read.fit.found.pool;
+    let pool = &read.estimate.resolved.pool;
     let tried = &mut read.attempts.replicas;
     let Some((base, need)) = pool.first_target().base().zip(tried.need.as_ref()) else { return false };
-    tried.at = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
-    tried.at.is_some()
+    tried.current = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
+    tried.current.is_some()
 }

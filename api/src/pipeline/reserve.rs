@@ -36,26 +36,30 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
         tenant: Some(Scope { kind: ScopeKind::Key, id: caller.key_id }),
         tenants: match (&read.session, routed.chosen.target.supplier.as_ref().and_then(|_| app.marketplace.free_tier()))
         {
-            (None, None) => read.fit.tenants.clone(),
+            (None, None) => read.estimate.tenants.clone(),
             (session, free_tier) => {
                 let of_session = session.iter().flat_map(|session| &session.tenants).copied();
-                read.fit.tenants.iter().copied().chain(of_session).chain(free_tier).collect()
+                read.estimate.tenants.iter().copied().chain(of_session).chain(free_tier).collect()
             }
         },
         // A renewal has already had its turn, so it goes first. Batch lines still use only spare capacity.
         priority: if renewal.is_some() && !read.origin.is_batch() { Priority(0) } else { read.priority },
         spend,
         replica: read.attempts.replicas.need.clone(),
-        weight: read.fit.spend.tokens.saturating_add(read.fit.spend.tokens.saturating_sub(read.fit.prompt_tokens)),
+        weight: read
+            .estimate
+            .spend
+            .tokens
+            .saturating_add(read.estimate.spend.tokens.saturating_sub(read.estimate.prompt_tokens)),
     };
     let max_wait = renewal.map_or(wait_until, |renewal| renewal.until).saturating_duration_since(now);
     let waited = match renewal {
         Some(renewal) => renewal.age,
-        None if read.attempts.repeats.has_resent(ResendReason::NewAdmission) => read.max_wait.saturating_sub(max_wait),
+        None if read.attempts.resends.has_resent(ResendReason::NewAdmission) => read.max_wait.saturating_sub(max_wait),
         None => Duration::ZERO,
     };
     let renews = renewal.map(|renewal| renewal.expired.clone());
-    let ask = AdmissionRequest { pool: read.fit.found.pool.label.clone(), max_wait, waited, request, renews };
+    let ask = AdmissionRequest { pool: read.estimate.resolved.pool.label.clone(), max_wait, waited, request, renews };
     if read.uses_batch_service() {
         return Box::pin(app.admission.admit(AdmissionRequest { pool: Admission::service_pool(&ask.pool), ..ask }))
             .await
@@ -65,19 +69,19 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
         None => app.admission.admit(ask).await.map(Box::new),
         Some(_) => {
             let needs = TargetRequirements {
-                wire: read.asked.wire,
+                wire: read.outline.wire,
                 tokens: spend.tokens,
-                waits_here: None,
-                bars_suppliers: None,
+                max_gateway_wait: None,
+                supplier_denial: None,
             };
             let attempts = &mut read.attempts;
-            let pool = &*read.fit.found.pool;
+            let pool = &*read.estimate.resolved.pool;
             let mut targets = Targets {
                 admission: &app.admission,
                 attempts,
                 pool,
                 routing_policy: &app.routing_policy,
-                needs,
+                requirements: needs,
                 chosen: &mut routed.chosen,
             };
             Box::pin(app.admission.admit_with_target(ask, &mut targets)).await.map(Box::new)

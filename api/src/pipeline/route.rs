@@ -16,26 +16,22 @@ pub(super) async fn route(
     context: &mut RequestContext,
 ) -> Result<RoutedRequest, Box<FinalFailure>> {
     loop {
-        let ReadRequest { fit, attempts, asked, caller, wait_until, max_wait, .. } = &mut *read;
+        let ReadRequest { estimate: fit, attempts, outline: asked, caller, wait_until, max_wait, .. } = &mut *read;
         if let Some(regions) = caller.regions() {
-            attempts.restrict_to_regions(regions, &fit.found, &app.pools);
+            attempts.restrict_to_regions(regions, &fit.resolved, &app.pools);
         }
         let wait_left = wait_until.map_or(*max_wait, |until| until.saturating_duration_since(Instant::now()));
         let max_gateway_wait = app.admission.waits_for_providers().then_some(wait_left);
         let supplier_denial = match asked.kind {
-            _ if !fit.found.pool.buys => None,
+            _ if !fit.resolved.pool.has_marketplace_target => None,
             Some(_) => Some("the marketplace does not support this endpoint"),
             None => app.marketplace.denial_reason(caller),
         };
-        let needs = TargetRequirements {
-            wire: asked.wire,
-            tokens: fit.spend.tokens,
-            waits_here: max_gateway_wait,
-            bars_suppliers: supplier_denial,
-        };
+        let needs =
+            TargetRequirements { wire: asked.wire, tokens: fit.spend.tokens, max_gateway_wait, supplier_denial };
         let tried = &mut attempts.replicas;
-        tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.found.pool.label, &tried.failed);
-        if let Some(mut chosen) = attempts.choose(&fit.found.pool, &app.routing_policy, needs) {
+        tried.has_another = !tried.failed.is_empty() && app.replicas.has_ready(&fit.resolved.pool.label, &tried.failed);
+        if let Some(mut chosen) = attempts.choose(&fit.resolved.pool, &app.routing_policy, needs) {
             if chosen.target.is_marketplace() {
                 match Box::pin(market::find_supplier(app, &read, &chosen.target)).await {
                     Ok(supplier) => chosen.target = supplier,
@@ -45,7 +41,7 @@ pub(super) async fn route(
                     }
                 }
             }
-            let pool = &read.fit.found.pool;
+            let pool = &read.estimate.resolved.pool;
             // A cached response needs no replica.
             if pool.replicas.is_some() && pool.targets.iter().any(|target| Arc::ptr_eq(target, &chosen.target)) {
                 match Box::pin(replicas::replica_need(app, &read)).await {
@@ -56,13 +52,13 @@ pub(super) async fn route(
                     }
                 }
             }
-            read.fit.set_supplier_price(chosen.target.supplier.as_ref().map(Supplier::full_price));
+            read.estimate.set_supplier_price(chosen.target.supplier.as_ref().map(Supplier::full_price));
             if read.attempts.has_failed() {
                 app.metrics.record_retry(&chosen.target.name);
             }
             if !chosen.wait.is_zero() {
                 tokio::time::sleep(chosen.wait).await;
-                context.outside_us += u64::try_from(chosen.wait.as_micros()).unwrap_or(u64::MAX);
+                context.external_us += u64::try_from(chosen.wait.as_micros()).unwrap_or(u64::MAX);
             }
             if read.is_encoded_early()
                 && let Err(error) = Box::pin(read.encode_early(&chosen.target)).await
@@ -76,7 +72,7 @@ pub(super) async fn route(
         if !Box::pin(fall_back(app, &mut read, context)).await {
             return Err(Box::new(read.attempts.give_up(Error::UpstreamUnreachable)));
         }
-        tracing::debug!(request_id = %context.arrival.id, model = %read.fit.model, "switching to a fallback model");
+        tracing::debug!(request_id = %context.arrival.id, model = %read.estimate.model, "switching to a fallback model");
     }
 }
 

@@ -9,28 +9,28 @@ use http::StatusCode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpstreamResult {
     /// The upstream responded. The response may indicate that a retry would not help.
-    Answer { status: StatusCode, may_retry: bool },
+    Response { status: StatusCode, may_retry: bool },
     /// The response had a success status but failed: a stream failed before its first token, or the body contained an
     /// error.
     Failed { status: StatusCode },
     /// The target had just closed the connection, so it did not read the request.
     Closed,
     /// No response arrived. The request may not be repeated if its outcome is unknown.
-    Nothing { may_be_repeated: bool },
+    NoResponse { may_be_repeated: bool },
 }
 
 /// The inputs to the verdict.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallFacts {
-    pub(super) came: UpstreamResult,
-    pub(super) passed: GateStatus,
+    pub(super) result: UpstreamResult,
+    pub(super) gate_status: GateStatus,
     /// Whether the target is a marketplace supplier.
     pub(super) is_supplier: bool,
     /// Whether the provider rejected the gateway's provider API key.
-    pub(super) key_is_refused: bool,
+    pub(super) is_key_rejected: bool,
     /// Whether the provider account is out of credit.
-    pub(super) is_without_credit: bool,
-    pub(super) repeats: ResendCounts,
+    pub(super) is_out_of_credit: bool,
+    pub(super) resends: ResendCounts,
 }
 
 /// The next step after an upstream call.
@@ -39,42 +39,42 @@ pub(super) enum Verdict {
     /// Deliver the result to the client.
     Deliver,
     /// Retry the same target.
-    Again(ResendReason),
+    Resend(ResendReason),
     /// Try another target. If none is left, the client receives the last failure.
-    Elsewhere,
+    Reroute,
 }
 
 pub(super) fn verdict(facts: &CallFacts) -> Verdict {
-    let again = |reason, otherwise| if facts.repeats.can_resend(reason) { Verdict::Again(reason) } else { otherwise };
-    match facts.came {
-        UpstreamResult::Failed { status } if is_retryable(status) => Verdict::Elsewhere,
+    let again = |reason, otherwise| if facts.resends.can_resend(reason) { Verdict::Resend(reason) } else { otherwise };
+    match facts.result {
+        UpstreamResult::Failed { status } if is_retryable(status) => Verdict::Reroute,
         UpstreamResult::Failed { .. } => Verdict::Deliver,
-        UpstreamResult::Answer { status: StatusCode::PAYMENT_REQUIRED, .. } if facts.is_supplier => {
-            again(ResendReason::NewPass, Verdict::Elsewhere)
+        UpstreamResult::Response { status: StatusCode::PAYMENT_REQUIRED, .. } if facts.is_supplier => {
+            again(ResendReason::NewPass, Verdict::Reroute)
         }
         // These errors concern the two gateways and are not the client's fault.
-        UpstreamResult::Answer { status, .. } if facts.is_supplier && matches!(status.as_u16(), 401..=404) => {
-            Verdict::Elsewhere
+        UpstreamResult::Response { status, .. } if facts.is_supplier && matches!(status.as_u16(), 401..=404) => {
+            Verdict::Reroute
         }
-        UpstreamResult::Answer { .. } if facts.key_is_refused || facts.is_without_credit => Verdict::Elsewhere,
-        UpstreamResult::Answer { status, may_retry: true } if is_retryable(status) => Verdict::Elsewhere,
-        UpstreamResult::Answer { .. } => Verdict::Deliver,
-        UpstreamResult::Closed | UpstreamResult::Nothing { .. }
-            if matches!(facts.passed, GateStatus::TooLate | GateStatus::Barred) =>
+        UpstreamResult::Response { .. } if facts.is_key_rejected || facts.is_out_of_credit => Verdict::Reroute,
+        UpstreamResult::Response { status, may_retry: true } if is_retryable(status) => Verdict::Reroute,
+        UpstreamResult::Response { .. } => Verdict::Deliver,
+        UpstreamResult::Closed | UpstreamResult::NoResponse { .. }
+            if matches!(facts.gate_status, GateStatus::Expired | GateStatus::CircuitOpen) =>
         {
             again(ResendReason::NewAdmission, Verdict::Deliver)
         }
-        UpstreamResult::Closed => match facts.passed {
+        UpstreamResult::Closed => match facts.gate_status {
             GateStatus::Unprocessed(UnprocessedReason::ConnectionClosing) => {
-                again(ResendReason::ConnectionClosing, Verdict::Elsewhere)
+                again(ResendReason::ConnectionClosing, Verdict::Reroute)
             }
             GateStatus::Unprocessed(UnprocessedReason::StreamRefused) => {
-                again(ResendReason::StreamRefused, Verdict::Elsewhere)
+                again(ResendReason::StreamRefused, Verdict::Reroute)
             }
-            _ => again(ResendReason::OtherConnection, Verdict::Elsewhere),
+            _ => again(ResendReason::OtherConnection, Verdict::Reroute),
         },
-        UpstreamResult::Nothing { may_be_repeated: true } => Verdict::Elsewhere,
-        UpstreamResult::Nothing { may_be_repeated: false } => Verdict::Deliver,
+        UpstreamResult::NoResponse { may_be_repeated: true } => Verdict::Reroute,
+        UpstreamResult::NoResponse { may_be_repeated: false } => Verdict::Deliver,
     }
 }
 
@@ -89,24 +89,24 @@ mod tests {
 
     fn facts(came: UpstreamResult) -> CallFacts {
         CallFacts {
-            came,
-            passed: GateStatus::Yes,
+            result: came,
+            gate_status: GateStatus::Passed,
             is_supplier: false,
-            key_is_refused: false,
-            is_without_credit: false,
-            repeats: ResendCounts::default(),
+            is_key_rejected: false,
+            is_out_of_credit: false,
+            resends: ResendCounts::default(),
         }
     }
 
     fn answer(status: u16) -> CallFacts {
-        facts(UpstreamResult::Answer { status: StatusCode::from_u16(status).unwrap(), may_retry: true })
+        facts(UpstreamResult::Response { status: StatusCode::from_u16(status).unwrap(), may_retry: true })
     }
 
     /// Repeats the same result until retries run out. Returns the number of retries and the final verdict.
     fn until_the_end(mut facts: CallFacts) -> (usize, Verdict) {
         for times in 0.. {
             match verdict(&facts) {
-                Verdict::Again(why) => facts.repeats.record(why),
+                Verdict::Resend(why) => facts.resends.record(why),
                 end => return (times, end),
             }
         }
@@ -116,33 +116,29 @@ mod tests {
     #[test]
     fn the_verdict_depends_on_the_upstream_result() {
         let supplier = |status| CallFacts { is_supplier: true, ..answer(status) };
-        let final_429 = UpstreamResult::Answer { status: StatusCode::TOO_MANY_REQUESTS, may_retry: false };
-        let nothing = |may_be_repeated| facts(UpstreamResult::Nothing { may_be_repeated });
+        let final_429 = UpstreamResult::Response { status: StatusCode::TOO_MANY_REQUESTS, may_retry: false };
+        let nothing = |may_be_repeated| facts(UpstreamResult::NoResponse { may_be_repeated });
         let closed = facts(UpstreamResult::Closed);
         let failed = |status| facts(UpstreamResult::Failed { status: StatusCode::from_u16(status).unwrap() });
         for (what, facts, expected) in [
-            ("an error with the status of an answer", failed(502), Verdict::Elsewhere),
+            ("an error with the status of an answer", failed(502), Verdict::Reroute),
             ("an error that is wrong everywhere, with the status of an answer", failed(400), Verdict::Deliver),
             ("an answer", answer(200), Verdict::Deliver),
             ("a request that is wrong everywhere", answer(400), Verdict::Deliver),
             ("a model that is not there", answer(404), Verdict::Deliver),
-            ("limits", answer(429), Verdict::Elsewhere),
+            ("limits", answer(429), Verdict::Reroute),
             ("limits, and the word that a retry is of no use", facts(final_429), Verdict::Deliver),
-            ("a provider that fails", answer(500), Verdict::Elsewhere),
-            ("a provider that is overloaded", answer(529), Verdict::Elsewhere),
-            (
-                "an account without credit",
-                CallFacts { is_without_credit: true, ..facts(final_429) },
-                Verdict::Elsewhere,
-            ),
-            ("our key is refused", CallFacts { key_is_refused: true, ..answer(401) }, Verdict::Elsewhere),
+            ("a provider that fails", answer(500), Verdict::Reroute),
+            ("a provider that is overloaded", answer(529), Verdict::Reroute),
+            ("an account without credit", CallFacts { is_out_of_credit: true, ..facts(final_429) }, Verdict::Reroute),
+            ("our key is refused", CallFacts { is_key_rejected: true, ..answer(401) }, Verdict::Reroute),
             ("the caller is refused", answer(403), Verdict::Deliver),
-            ("a pass that is spent", supplier(402), Verdict::Again(ResendReason::NewPass)),
-            ("a supplier that does not know us", supplier(401), Verdict::Elsewhere),
-            ("a supplier without the model", supplier(404), Verdict::Elsewhere),
+            ("a pass that is spent", supplier(402), Verdict::Resend(ResendReason::NewPass)),
+            ("a supplier that does not know us", supplier(401), Verdict::Reroute),
+            ("a supplier without the model", supplier(404), Verdict::Reroute),
             ("a supplier to whom the request is wrong", supplier(400), Verdict::Deliver),
-            ("a connection that was just closed", closed, Verdict::Again(ResendReason::OtherConnection)),
-            ("no answer, and nobody read the request", nothing(true), Verdict::Elsewhere),
+            ("a connection that was just closed", closed, Verdict::Resend(ResendReason::OtherConnection)),
+            ("no answer, and nobody read the request", nothing(true), Verdict::Reroute),
             ("no answer, and nobody knows why", nothing(false), Verdict::Deliver),
         ] {
             assert_eq!(verdict(&facts), expected, "{what}");
@@ -151,14 +147,14 @@ mod tests {
 
     #[test]
     fn a_request_that_was_never_sent_is_admitted_again() {
-        for passed in [GateStatus::TooLate, GateStatus::Barred] {
+        for passed in [GateStatus::Expired, GateStatus::CircuitOpen] {
             for came in [
                 UpstreamResult::Closed,
-                UpstreamResult::Nothing { may_be_repeated: true },
-                UpstreamResult::Nothing { may_be_repeated: false },
+                UpstreamResult::NoResponse { may_be_repeated: true },
+                UpstreamResult::NoResponse { may_be_repeated: false },
             ] {
-                let facts = CallFacts { passed, ..facts(came) };
-                assert_eq!(verdict(&facts), Verdict::Again(ResendReason::NewAdmission), "{facts:?}");
+                let facts = CallFacts { gate_status: passed, ..facts(came) };
+                assert_eq!(verdict(&facts), Verdict::Resend(ResendReason::NewAdmission), "{facts:?}");
             }
         }
     }
@@ -167,12 +163,12 @@ mod tests {
     fn retries_on_the_same_target_are_limited() {
         let pass = CallFacts { is_supplier: true, ..answer(402) };
         let closed = facts(UpstreamResult::Closed);
-        let late = CallFacts { passed: GateStatus::TooLate, ..closed };
-        assert_eq!(until_the_end(pass), (1, Verdict::Elsewhere), "another supplier");
-        assert_eq!(until_the_end(closed), (3, Verdict::Elsewhere), "another target");
+        let late = CallFacts { gate_status: GateStatus::Expired, ..closed };
+        assert_eq!(until_the_end(pass), (1, Verdict::Reroute), "another supplier");
+        assert_eq!(until_the_end(closed), (3, Verdict::Reroute), "another target");
         assert_eq!(until_the_end(late), (7, Verdict::Deliver), "503");
-        let unprocessed = |why| CallFacts { passed: GateStatus::Unprocessed(why), ..closed };
-        assert_eq!(until_the_end(unprocessed(UnprocessedReason::ConnectionClosing)), (30, Verdict::Elsewhere));
-        assert_eq!(until_the_end(unprocessed(UnprocessedReason::StreamRefused)), (5, Verdict::Elsewhere));
+        let unprocessed = |why| CallFacts { gate_status: GateStatus::Unprocessed(why), ..closed };
+        assert_eq!(until_the_end(unprocessed(UnprocessedReason::ConnectionClosing)), (30, Verdict::Reroute));
+        assert_eq!(until_the_end(unprocessed(UnprocessedReason::StreamRefused)), (5, Verdict::Reroute));
     }
 }

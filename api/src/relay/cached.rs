@@ -30,7 +30,7 @@ pub(crate) enum CacheStep {
 
 /// The right to store a response in the cache. Dropping it releases the right.
 pub(crate) struct CacheWriter {
-    right: Option<ResponseClaim>,
+    claim: Option<ResponseClaim>,
     /// The pool whose configuration is part of the cache key.
     pub(crate) pool: Arc<Pool>,
     pub(crate) is_shortened: bool,
@@ -38,24 +38,24 @@ pub(crate) struct CacheWriter {
 
 impl CacheWriter {
     pub(crate) fn new(claim: ResponseClaim, pool: Arc<Pool>) -> Self {
-        Self { right: Some(claim), pool, is_shortened: false }
+        Self { claim: Some(claim), pool, is_shortened: false }
     }
 
     /// Wraps a response so that its body is copied as it is sent. The call sets `used` if it completes successfully.
     pub(super) fn tee_response(self, response: Response<Body>, wire: Wire, used: UsageCell) -> Response<Body> {
         let (head, body) = response.into_parts();
-        let Some(claim) = &self.right else { return Response::from_parts(head, body) };
-        let sent = SentResponse { wire, is_stream: is_event_stream(&head.headers), is_shortened: self.is_shortened };
+        let Some(claim) = &self.claim else { return Response::from_parts(head, body) };
+        let sent = SentResponse { wire, is_stream: is_event_stream(&head.headers), is_cap_lowered: self.is_shortened };
         let stored = SavedResponse::from_head(&head, claim.request());
         let bytes_max = claim.bytes_max();
-        let copy = ResponseCopy { keeper: self, stored, given: sent, used, bytes: BytesMut::new(), bytes_max };
+        let copy = ResponseCopy { writer: self, stored, sent, usage_cell: used, bytes: BytesMut::new(), bytes_max };
         Response::from_parts(head, Body::new(CachingBody { body, copy: Some(copy) }))
     }
 }
 
 impl Drop for CacheWriter {
     fn drop(&mut self) {
-        if let (Some(claim), Ok(runtime)) = (self.right.take(), Handle::try_current()) {
+        if let (Some(claim), Ok(runtime)) = (self.claim.take(), Handle::try_current()) {
             runtime.spawn(claim.release());
         }
     }
@@ -65,7 +65,7 @@ impl Drop for CacheWriter {
 pub(super) fn serve_hit(call: Call, mut stored: SavedResponse, usage: Usage) -> Response<Body> {
     let mut rest = stored.take_body();
     let mut response = stored.into_response();
-    call.end(CallEnding::Answered { http_status: response.status().as_u16(), usage });
+    call.end(CallEnding::Completed { http_status: response.status().as_u16(), usage });
     if !is_event_stream(response.headers()) {
         return response.map(|_| Body::from(rest));
     }
@@ -84,10 +84,10 @@ struct CachingBody {
 }
 
 struct ResponseCopy {
-    keeper: CacheWriter,
+    writer: CacheWriter,
     stored: SavedResponse,
-    given: SentResponse,
-    used: UsageCell,
+    sent: SentResponse,
+    usage_cell: UsageCell,
     bytes: BytesMut,
     bytes_max: usize,
 }
@@ -95,12 +95,12 @@ struct ResponseCopy {
 impl ResponseCopy {
     /// Stores the response if it is complete. An identical request that arrives in the meantime waits for this.
     async fn store(mut self) {
-        let Some((usage, write_percent)) = self.used.get().cloned() else { return };
+        let Some((usage, write_percent)) = self.usage_cell.get().cloned() else { return };
         let bytes = self.bytes.freeze();
-        let sent = self.given;
+        let sent = self.sent;
         let whole = bytes.clone();
         if off_reactor(&bytes, move |_| sent.is_complete(&whole)).await == Ok(true)
-            && let Some(claim) = self.keeper.right.take()
+            && let Some(claim) = self.writer.claim.take()
         {
             claim.save(self.stored.with_usage(&usage, write_percent), &bytes).await;
         }

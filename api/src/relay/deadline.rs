@@ -16,12 +16,12 @@ const DEADLINE_EXTENSION: Duration = Duration::from_secs(5);
 pub(crate) struct Deadline {
     at: Instant,
     /// The source of the majority's confirmation, or `None` if the deadline cannot be extended.
-    board: Option<Arc<dyn LimitStatus>>,
+    limit_status: Option<Arc<dyn LimitStatus>>,
 }
 
 impl Deadline {
     pub(crate) fn new(at: Instant, limit_status: Option<Arc<dyn LimitStatus>>) -> Self {
-        Self { at, board: limit_status }
+        Self { at, limit_status }
     }
 
     /// Returns the current deadline.
@@ -31,7 +31,7 @@ impl Deadline {
 
     /// Returns whether the deadline has passed, after extending it if possible.
     pub(crate) fn has_expired(&mut self, now: Instant) -> bool {
-        if now >= self.at && self.board.as_ref().is_some_and(|limit_status| limit_status.is_confirmed()) {
+        if now >= self.at && self.limit_status.as_ref().is_some_and(|limit_status| limit_status.is_confirmed()) {
             self.at = now + DEADLINE_EXTENSION;
         }
         now >= self.at

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// Returns whether a response with these headers contains audio.
 pub(crate) fn is_audio(terms: &RelayOptions, headers: &HeaderMap) -> bool {
-    terms.kind.is_some_and(|kind| kind.gives == OutputKind::Sound)
+    terms.kind.is_some_and(|kind| kind.output == OutputKind::Audio)
         && !has_media_type(headers, b"application/json")
         && !has_media_type(headers, b"text/")
 }
@@ -39,7 +39,7 @@ pub(super) fn relay_audio(
         let frame = tokio::time::timeout_at(deadline.min(Instant::now() + idle_max), body.frame()).await;
         let frame = frame
             .map_err(|_| Error::UpstreamTimeout)
-            .and_then(|frame| frame.transpose().map_err(|_| Error::UpstreamCut));
+            .and_then(|frame| frame.transpose().map_err(|_| Error::UpstreamInterrupted));
         let usage = call.endpoint_usage(&ReportedUsage::default());
         match frame {
             Ok(Some(frame)) => {
@@ -47,11 +47,11 @@ pub(super) fn relay_audio(
                 Ok(Some((frame.into_data().unwrap_or_default(), (call, body))))
             }
             Ok(None) => {
-                call.end(CallEnding::Answered { http_status, usage });
+                call.end(CallEnding::Completed { http_status, usage });
                 Ok(None)
             }
             Err(error) => {
-                call.end(CallEnding::Cut { http_status, usage, by: InterruptSource::from_error(&error) });
+                call.end(CallEnding::Interrupted { http_status, usage, by: InterruptSource::from_error(&error) });
                 Err(error)
             }
         }
@@ -90,8 +90,8 @@ pub(super) async fn relay_buffered(
         None => Ok(bytes),
     };
     call.end(match written {
-        Ok(_) => CallEnding::Answered { http_status, usage },
-        Err(_) => CallEnding::Cut { http_status, usage, by: InterruptSource::Upstream },
+        Ok(_) => CallEnding::Completed { http_status, usage },
+        Err(_) => CallEnding::Interrupted { http_status, usage, by: InterruptSource::Upstream },
     });
     written.map(Body::from)
 }

@@ -17,15 +17,15 @@ pub(crate) struct StreamStart {
     /// The error that the stream sent instead of content.
     pub(crate) failure: Option<Failure>,
     /// Whether the stream was interrupted.
-    pub(crate) is_cut: bool,
+    pub(crate) is_interrupted: bool,
 }
 
 struct ContentDetector {
     reader: Reader,
     events: Vec<Event>,
-    has_said: bool,
+    has_content: bool,
     /// Whether the stream is not a chat, in which case every event other than an error counts as content.
-    is_of_kind: bool,
+    is_non_chat: bool,
     failure: Option<Failure>,
 }
 
@@ -33,22 +33,22 @@ impl EventInspector for ContentDetector {
     fn inspect(&mut self, data: &[u8]) -> EventAction {
         if !self.is_done() {
             // The relay reports events that cannot be parsed.
-            self.has_said = self.reader.parse_event(data, &mut self.events).is_err();
+            self.has_content = self.reader.parse_event(data, &mut self.events).is_err();
         }
         for event in self.events.drain(..) {
             match event {
                 Event::Failed(failure) => self.failure = Some(failure),
                 Event::Start { .. } | Event::Usage(_) | Event::Open(Block::Text | Block::Thinking | Block::Refusal) => {
                 }
-                _ => self.has_said = true,
+                _ => self.has_content = true,
             }
         }
-        self.has_said |= self.is_of_kind && self.failure.is_none();
-        EventAction::All
+        self.has_content |= self.is_non_chat && self.failure.is_none();
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {
-        self.has_said || self.failure.is_some()
+        self.has_content || self.failure.is_some()
     }
 }
 
@@ -61,8 +61,7 @@ pub(crate) async fn read_until_content(
 ) -> StreamStart {
     let mut scanner = Scanner::new(client.event_bytes_max);
     let reader = Reader::new(wire, "");
-    let mut listener =
-        ContentDetector { reader, events: Vec::new(), has_said: false, is_of_kind: is_non_chat, failure: None };
+    let mut listener = ContentDetector { reader, events: Vec::new(), has_content: false, is_non_chat, failure: None };
     let mut first = StreamStart::default();
     while !listener.is_done() {
         let Ok(frame) = tokio::time::timeout_at(until, body.frame()).await else { break };
@@ -76,11 +75,11 @@ pub(crate) async fn read_until_content(
             }
             Ok(None) => {
                 scanner.finish(&mut listener);
-                first.is_cut = !listener.is_done();
+                first.is_interrupted = !listener.is_done();
                 break;
             }
             Err(_) => {
-                first.is_cut = true;
+                first.is_interrupted = true;
                 break;
             }
         }

@@ -18,19 +18,19 @@ use tokio::time::Instant;
 #[derive(Clone, Debug)]
 pub(crate) struct RealtimeRoute {
     /// The model that the client requested. `resolved` may be a fallback for this model.
-    pub(crate) asked: Arc<str>,
-    pub(crate) found: ResolvedModel,
+    pub(crate) requested_name: Arc<str>,
+    pub(crate) resolved: ResolvedModel,
     /// The model that is charged.
     pub(crate) model: Arc<str>,
     pub(crate) target: Arc<Target>,
     /// The conversation context that the provider has stored.
-    pub(crate) attached: Attachments,
+    pub(crate) attachments: Attachments,
 }
 
 /// The pipeline's output for a request on a WebSocket.
 #[derive(Debug)]
 pub(crate) struct SocketCallInfo {
-    pub(crate) line: RealtimeRoute,
+    pub(crate) route: RealtimeRoute,
     /// The request body after guardrails were applied.
     pub(crate) body: Bytes,
     /// The output cap to send upstream. `output_max` is the worst-case output.
@@ -41,7 +41,7 @@ pub(crate) struct SocketCallInfo {
 /// A call that has been admitted and recorded in the journal.
 pub(crate) struct HeldCall {
     pub(crate) call: Call,
-    pub(crate) on: SocketCallInfo,
+    pub(crate) info: SocketCallInfo,
     pub(crate) screening: Option<Arc<ResponseRules>>,
     pub(crate) deadline: Instant,
     /// The socket, if this call opened it.
@@ -61,7 +61,7 @@ impl HeldCall {
     ) -> Response<Body> {
         let held = Self {
             call,
-            on: info,
+            info,
             screening: terms.screening,
             deadline: terms.deadline,
             socket: take_socket(upstream_response),

@@ -36,20 +36,20 @@ pub(super) struct Relay {
     /// The upstream body, or `None` once the stream has ended.
     upstream: Option<reqwest::Body>,
     /// The chunks that were read before the relay started.
-    first: std::vec::IntoIter<Bytes>,
+    first_chunks: std::vec::IntoIter<Bytes>,
     /// The stored conversation that the response belongs to.
     conversation: Option<Arc<StoredConversation>>,
     /// Whether the upstream has sent any data.
-    has_begun: bool,
+    has_started: bool,
     /// The final bytes, which are delayed until the response is stored.
-    held: Option<BoxFuture<'static, Bytes>>,
+    delayed_end: Option<BoxFuture<'static, Bytes>>,
     scanner: Scanner,
     reader: Reader,
     /// The guardrail filter for the stream.
     screening: Option<Box<StreamScreener>>,
     call: Option<Call>,
     /// The hook that ends the call when external guardrails inspect the stream.
-    pub(super) late_end: Option<DeferredCompletion>,
+    pub(super) completion: Option<DeferredCompletion>,
     id: RequestId,
     http_status: u16,
     idle_max: Duration,
@@ -59,12 +59,12 @@ pub(super) struct Relay {
     /// The time at which data was last sent to the client.
     last_sent: Instant,
     deadline: Deadline,
-    alarm: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
 }
 
 /// Parses upstream events, and translates them if the client uses another format.
 struct Reader {
-    seen: ResponseSummary,
+    summary: ResponseSummary,
     client: Wire,
     family: Family,
     id: RequestId,
@@ -73,14 +73,14 @@ struct Reader {
     reader: Option<dialects::Reader>,
     /// The endpoint type, if it has its own event format.
     kind: Option<&'static EndpointKind>,
-    form: ForwardMode,
+    mode: ForwardMode,
     /// The maximum number of bytes that may be buffered until the response ends.
-    held_bytes_max: usize,
+    buffered_bytes_max: usize,
     events: Vec<Event>,
     /// The output that is ready to be sent to the client.
     out: Vec<u8>,
     /// The reason why the upstream's events are invalid, if they are.
-    broken: Option<&'static str>,
+    invalid_reason: Option<&'static str>,
     /// Whether the upstream sent an error event.
     failed: bool,
 }
@@ -88,81 +88,81 @@ struct Reader {
 /// The way in which upstream events are forwarded.
 enum ForwardMode {
     /// Events pass through unchanged.
-    Same,
+    Passthrough,
     /// Events become the elements of a JSON array.
     Array(Framing),
     /// Events are translated to another API format.
-    Other(Box<Writer>),
+    Translated(Box<Writer>),
 }
 
 impl Reader {
     fn new(terms: RelayOptions, buffered_bytes_max: usize) -> Self {
-        let reader = dialects::Reader::new(terms.upstream, &terms.meta.id).with_rewrites(terms.turned);
+        let reader = dialects::Reader::new(terms.upstream, &terms.meta.id).with_rewrites(terms.rewrites);
         let form = match terms.client == terms.upstream {
             true if terms.meta.is_array => ForwardMode::Array(Framing::new(true)),
-            true => ForwardMode::Same,
-            false => ForwardMode::Other(Box::new(Writer::new(terms.client, terms.meta))),
+            true => ForwardMode::Passthrough,
+            false => ForwardMode::Translated(Box::new(Writer::new(terms.client, terms.meta))),
         };
         Self {
-            seen: ResponseSummary::new(terms.meter),
+            summary: ResponseSummary::new(terms.meter),
             client: terms.client,
             family: terms.client.family(),
             id: terms.id,
             usage_injected: terms.usage_injected,
             reader: (terms.upstream != Wire::Chat || terms.client != Wire::Chat).then_some(reader),
             kind: terms.kind.filter(|kind| !kind.is_like_chat()),
-            form,
-            held_bytes_max: buffered_bytes_max,
+            mode: form,
+            buffered_bytes_max,
             events: Vec::new(),
             out: Vec::new(),
-            broken: None,
+            invalid_reason: None,
             failed: false,
         }
     }
 
     /// Writes the end of a completed stream.
     fn end(&mut self) {
-        match &mut self.form {
-            ForwardMode::Same => {}
+        match &mut self.mode {
+            ForwardMode::Passthrough => {}
             ForwardMode::Array(framing) => framing.end(&mut self.out),
-            ForwardMode::Other(writer) => writer.end(&mut self.out),
+            ForwardMode::Translated(writer) => writer.end(&mut self.out),
         }
     }
 
     fn write(&mut self, event: Event) {
-        if event == Event::Stop(StopReason::Malformed) && matches!(self.form, ForwardMode::Other(_)) {
-            self.broken = Some(MALFORMED_TOOL_CALL);
+        if event == Event::Stop(StopReason::Malformed) && matches!(self.mode, ForwardMode::Translated(_)) {
+            self.invalid_reason = Some(MALFORMED_TOOL_CALL);
             return;
         }
         if let Event::Failed(failure) = &event {
             self.failed = true;
-            match &mut self.form {
-                ForwardMode::Other(writer) if self.client == Wire::Responses => {
+            match &mut self.mode {
+                ForwardMode::Translated(writer) if self.client == Wire::Responses => {
                     writer.fail(&envelope::with_openai_code(failure, self.id), &mut self.out);
                 }
-                ForwardMode::Other(_) => self.write_error(&envelope::failure_text(failure, self.family, self.id)),
-                ForwardMode::Same | ForwardMode::Array(_) => {}
+                ForwardMode::Translated(_) => self.write_error(&envelope::failure_text(failure, self.family, self.id)),
+                ForwardMode::Passthrough | ForwardMode::Array(_) => {}
             }
             return;
         }
-        if let ForwardMode::Other(writer) = &mut self.form {
+        if let ForwardMode::Translated(writer) = &mut self.mode {
             writer.write_event(event, &mut self.out);
-            if writer.buffered_bytes() > self.held_bytes_max {
-                self.broken = Some("is too large");
+            if writer.buffered_bytes() > self.buffered_bytes_max {
+                self.invalid_reason = Some("is too large");
             }
         }
     }
 
     /// Writes the error that ends a stream, as an event or as the last element of an array.
     fn write_error(&mut self, error: &str) {
-        let is_element = match &mut self.form {
+        let is_element = match &mut self.mode {
             ForwardMode::Array(framing) => {
                 framing.write_element(&mut self.out, error);
                 framing.end(&mut self.out);
                 true
             }
-            ForwardMode::Other(writer) => writer.end_array(error, &mut self.out),
-            ForwardMode::Same => false,
+            ForwardMode::Translated(writer) => writer.end_array(error, &mut self.out),
+            ForwardMode::Passthrough => false,
         };
         if !is_element {
             self.out.extend_from_slice(envelope::as_event(error, self.family).as_bytes());
@@ -175,9 +175,9 @@ impl Reader {
             return self.write_error(&envelope::text(error, self.family, self.id));
         }
         let failure = envelope::failure(error);
-        match &mut self.form {
-            ForwardMode::Other(writer) => writer.fail(&failure, &mut self.out),
-            ForwardMode::Same | ForwardMode::Array(_) => {
+        match &mut self.mode {
+            ForwardMode::Translated(writer) => writer.fail(&failure, &mut self.out),
+            ForwardMode::Passthrough | ForwardMode::Array(_) => {
                 let sequence = self.reader.as_ref().map_or(0, dialects::Reader::next_sequence);
                 self.out.extend_from_slice(error_event(&failure, sequence).as_bytes());
             }
@@ -186,48 +186,50 @@ impl Reader {
 
     /// Returns the complete response object, if the client's API format has one.
     fn full_response(&mut self) -> Option<String> {
-        match &mut self.form {
-            ForwardMode::Other(writer) => writer.take_response(),
-            ForwardMode::Same | ForwardMode::Array(_) => self.reader.as_mut().and_then(dialects::Reader::take_response),
+        match &mut self.mode {
+            ForwardMode::Translated(writer) => writer.take_response(),
+            ForwardMode::Passthrough | ForwardMode::Array(_) => {
+                self.reader.as_mut().and_then(dialects::Reader::take_response)
+            }
         }
     }
 
     /// Returns the bytes for the client: either the scanned bytes or their rewritten form.
     fn client_bytes(&mut self, passed: Bytes) -> Bytes {
-        if matches!(self.form, ForwardMode::Same) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
+        if matches!(self.mode, ForwardMode::Passthrough) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
     }
 }
 
 impl EventInspector for Reader {
     fn inspect(&mut self, data: &[u8]) -> EventAction {
-        if self.failed || self.broken.is_some() {
-            return EventAction::All;
+        if self.failed || self.invalid_reason.is_some() {
+            return EventAction::Forward;
         }
         if let Some(kind) = self.kind {
-            return endpoints::read_event(kind, data, &mut self.seen);
+            return endpoints::read_event(kind, data, &mut self.summary);
         }
         let Some(reader) = &mut self.reader else {
-            return summary::read_event(data, self.usage_injected, &mut self.seen);
+            return summary::read_event(data, self.usage_injected, &mut self.summary);
         };
         let mut events = std::mem::take(&mut self.events);
         let outcome = reader.parse_event(data, &mut events);
         for event in events.drain(..) {
-            self.seen.record(&event);
+            self.summary.record(&event);
             self.write(event);
         }
         // Reuse the allocation.
         self.events = events;
-        if let ForwardMode::Array(framing) = &mut self.form {
+        if let ForwardMode::Array(framing) = &mut self.mode {
             framing.write_element(&mut self.out, &String::from_utf8_lossy(data));
         }
-        if let (Err(cause), false) = (outcome, matches!(self.form, ForwardMode::Same)) {
-            self.broken = Some(cause);
+        if let (Err(cause), false) = (outcome, matches!(self.mode, ForwardMode::Passthrough)) {
+            self.invalid_reason = Some(cause);
         }
-        EventAction::All
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {
-        self.seen.done
+        self.summary.done
     }
 }
 
@@ -244,22 +246,22 @@ impl Relay {
         Self {
             screening: terms.screening.take().map(screened),
             upstream: Some(upstream),
-            first: std::mem::take(&mut terms.first).into_iter(),
+            first_chunks: std::mem::take(&mut terms.first_chunks).into_iter(),
             conversation: terms.conversation.clone(),
-            has_begun: false,
-            held: None,
+            has_started: false,
+            delayed_end: None,
             scanner: Scanner::new(client.event_bytes_max),
             id: terms.id,
-            deadline: Deadline::new(terms.deadline, terms.lasts.clone()),
+            deadline: Deadline::new(terms.deadline, terms.limit_status.clone()),
             call: Some(call),
-            late_end: None,
+            completion: None,
             http_status: status.as_u16(),
             idle_max: client.idle_max,
             last_byte: now,
             ping_after: client.ping_after,
             last_sent: now,
-            alarm: Box::pin(tokio::time::sleep_until(terms.deadline.min(now + client.idle_max.min(client.ping_after)))),
-            reader: Reader::new(terms, client.answer_bytes_max),
+            timer: Box::pin(tokio::time::sleep_until(terms.deadline.min(now + client.idle_max.min(client.ping_after)))),
+            reader: Reader::new(terms, client.response_bytes_max),
         }
     }
 
@@ -273,11 +275,11 @@ impl Relay {
                 if let Some(final_bytes) = self.abort_on_error() {
                     return Some(final_bytes);
                 }
-                if !self.has_begun && !self.reader.failed {
-                    self.has_begun = true;
+                if !self.has_started && !self.reader.failed {
+                    self.has_started = true;
                     self.call.iter_mut().for_each(Call::mark_first_token);
                 }
-                let is_done = self.reader.seen.done;
+                let is_done = self.reader.summary.done;
                 if is_done {
                     self.reader.end();
                 }
@@ -308,28 +310,28 @@ impl Relay {
             Ok(out) => return Ok(out),
             Err(blocked) => blocked,
         };
-        let end = screening.finish_blocked(&blocked, self.reader.seen.written.tokens());
+        let end = screening.finish_blocked(&blocked, self.reader.summary.output_meter.tokens());
         tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
         self.upstream = None;
         if let Some(findings) = self.call.as_mut().and_then(Call::findings) {
             findings.record_block(&blocked);
         }
-        self.settle(Some(InterruptSource::Us));
+        self.settle(Some(InterruptSource::Gateway));
         Err(Bytes::from(end))
     }
 
     /// Ends a translated stream if the upstream sent an error or an unreadable event.
     fn abort_on_error(&mut self) -> Option<Bytes> {
-        if matches!(self.reader.form, ForwardMode::Same) {
+        if matches!(self.reader.mode, ForwardMode::Passthrough) {
             return None;
         }
-        if let Some(cause) = self.reader.broken {
+        if let Some(cause) = self.reader.invalid_reason {
             return Some(self.fail(&Error::UpstreamBroken(cause)));
         }
         if self.reader.failed {
             self.upstream = None;
             self.settle(Some(InterruptSource::Upstream));
-            if let ForwardMode::Array(framing) = &mut self.reader.form {
+            if let ForwardMode::Array(framing) = &mut self.reader.mode {
                 framing.end(&mut self.reader.out);
             }
             return Some(self.reader.client_bytes(Bytes::new()));
@@ -344,10 +346,10 @@ impl Relay {
         if let Some(final_bytes) = self.abort_on_error() {
             return Some(final_bytes);
         }
-        if !self.reader.seen.done && !self.reader.seen.finished {
-            return Some(self.fail(&Error::UpstreamCut));
+        if !self.reader.summary.done && !self.reader.summary.finished {
+            return Some(self.fail(&Error::UpstreamInterrupted));
         }
-        if !self.reader.seen.done {
+        if !self.reader.summary.done {
             self.reader.end();
         }
         let rest = match self.screen_chunk(rest, true) {
@@ -368,7 +370,7 @@ impl Relay {
             .and_then(|conversation| Some((conversation, self.full_response()?)));
         if let Some((conversation, whole)) = whole {
             let rules = self.screening.as_ref().and_then(|screening| screening.external_rules());
-            self.held = Some(Box::pin(async move {
+            self.delayed_end = Some(Box::pin(async move {
                 let Some(rules) = rules else { return conversation.store_response(whole.into(), last).await };
                 // A response that an external guardrail blocks is not stored.
                 match rules.screen(&whole, &mut Findings::default()).await {
@@ -403,19 +405,19 @@ impl Relay {
     fn settle(&mut self, cut: Option<InterruptSource>) {
         let Some(mut call) = self.call.take() else { return };
         if let (Some(screening), Some(findings)) = (&mut self.screening, call.findings()) {
-            findings.answer.extend(std::mem::take(&mut screening.findings));
+            findings.response.extend(std::mem::take(&mut screening.findings));
         }
-        call.compare_token_counts(&self.reader.seen);
-        let usage = call.usage(&mut self.reader.seen);
+        call.compare_token_counts(&self.reader.summary);
+        let usage = call.usage(&mut self.reader.summary);
         let http_status = self.http_status;
         let ending = match cut {
-            None => CallEnding::Answered { http_status, usage },
-            Some(by) => CallEnding::Cut { http_status, usage, by },
+            None => CallEnding::Completed { http_status, usage },
+            Some(by) => CallEnding::Interrupted { http_status, usage, by },
         };
-        let Some(completion) = &self.late_end else { return call.end(ending) };
+        let Some(completion) = &self.completion else { return call.end(ending) };
         completion.register(move |external| {
             if let Some(findings) = call.findings() {
-                findings.outside = external;
+                findings.external = external;
             }
             call.end(ending);
         });
@@ -442,7 +444,7 @@ impl Relay {
 
     /// Returns the bytes to send while the upstream is idle: a ping, or an error after a timeout.
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
-        while self.alarm.as_mut().poll(cx).is_ready() {
+        while self.timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
             let is_over = self.deadline.has_expired(now);
             let until = self.deadline.expires_at().min(self.last_byte + self.idle_max);
@@ -453,7 +455,7 @@ impl Relay {
             if is_due {
                 self.last_sent = now;
             }
-            self.alarm.as_mut().reset(until.min(self.last_sent + self.ping_after));
+            self.timer.as_mut().reset(until.min(self.last_sent + self.ping_after));
             if is_due {
                 return Some(Bytes::from_static(self.reader.family.vendor().ping.as_bytes()));
             }
@@ -469,7 +471,7 @@ impl Body for Relay {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let this = &mut *self;
         while let Some(upstream) = &mut this.upstream {
-            if let Some(chunk) = this.first.next() {
+            if let Some(chunk) = this.first_chunks.next() {
                 if let Some(out) = this.process_chunk(chunk) {
                     return Poll::Ready(Some(Ok(Frame::data(out))));
                 }
@@ -477,7 +479,7 @@ impl Body for Relay {
             }
             let out = match Pin::new(upstream).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => frame.into_data().ok().and_then(|chunk| this.process_chunk(chunk)),
-                Poll::Ready(Some(Err(_))) => Some(this.fail(&Error::UpstreamCut)),
+                Poll::Ready(Some(Err(_))) => Some(this.fail(&Error::UpstreamInterrupted)),
                 Poll::Ready(None) => this.close(),
                 Poll::Pending => match this.poll_idle(cx) {
                     Some(sign) => return Poll::Ready(Some(Ok(Frame::data(sign)))),
@@ -489,14 +491,14 @@ impl Body for Relay {
                 return Poll::Ready(Some(Ok(Frame::data(out))));
             }
         }
-        let Some(saving) = &mut this.held else { return Poll::Ready(None) };
+        let Some(saving) = &mut this.delayed_end else { return Poll::Ready(None) };
         let last = std::task::ready!(saving.as_mut().poll(cx));
-        this.held = None;
+        this.delayed_end = None;
         Poll::Ready((!last.is_empty()).then(|| Ok(Frame::data(last))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.upstream.is_none() && self.held.is_none()
+        self.upstream.is_none() && self.delayed_end.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {

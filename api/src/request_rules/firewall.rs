@@ -59,7 +59,7 @@ pub(crate) async fn screen_request(
         false => None,
     };
     let (readable, is_unreadable) = match numbers {
-        Some(DecodedInput::Readable(text)) => (app.bodies.memory.track_body(caller.key_id, text.into())?, false),
+        Some(DecodedInput::Readable(text)) => (app.body_limits.memory.track_body(caller.key_id, text.into())?, false),
         Some(DecodedInput::TooMany) => {
             let message = "The request has more than 1,000,000 token IDs, which is more than guardrails can scan. Split \
                 it into smaller requests.";
@@ -83,7 +83,7 @@ pub(crate) async fn screen_request(
     }
     let (changed, response_rules) = outcome?;
     let Some(changed) = changed else { return Ok((outline, body, response_rules)) };
-    let body = app.bodies.memory.track_body(caller.key_id, changed.into())?;
+    let body = app.body_limits.memory.track_body(caller.key_id, changed.into())?;
     let route = route.clone();
     let outline = scan_off_reactor(&body, move |body| Wire::parse_outline(&route, body)).await??;
     Ok((Arc::new(outline), body, response_rules))

@@ -26,7 +26,7 @@ impl HeaderRejection {
     pub(super) fn reply(&self, first: &[u8]) -> Vec<u8> {
         let path = from_utf8(first).ok().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
         let family = Family::detect(path, None, |_| false);
-        let id = self.app.ids.next();
+        let id = self.app.request_ids.next();
         let body = envelope::text(&Error::HeadersTooLarge { bytes: self.bytes, count: self.count }, family, id);
         let length = body.len();
         format!(

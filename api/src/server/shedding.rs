@@ -65,8 +65,8 @@ fn body_bytes(request: &Request) -> u64 {
 
 /// Returns the priority that the key and the headers give. The body's `service_tier` has not been read yet.
 fn request_priority(app: &App, caller: &Caller, request: &Request) -> Priority {
-    let by_time = app.timed_priorities.for_caller(caller);
-    priority::choose(caller, by_time, request.headers(), RequestedTier::Usual, app.priorities)
+    let by_time = app.scheduled_priorities.for_caller(caller);
+    priority::choose(caller, by_time, request.headers(), RequestedTier::Standard, app.priorities)
         .unwrap_or(Class::ANONYMOUS.priority)
 }
 

@@ -31,24 +31,24 @@ pub(super) struct SocketTimeouts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     /// HTTP/1.x.
-    One,
+    Http1,
     /// HTTP/2 without TLS, by prior knowledge.
-    Two,
+    Http2,
 }
 
 /// A socket with timeouts on its first bytes and on stalled writes.
 pub(super) struct Socket {
     stream: TcpStream,
-    patience: SocketTimeouts,
+    timeouts: SocketTimeouts,
     /// The bytes that were read to detect the version. The range from `replayed` to `filled` has yet to be replayed.
-    first: [u8; PREFACE.len()],
+    first_bytes: [u8; PREFACE.len()],
     filled: usize,
-    given: usize,
+    replayed: usize,
     /// The write timer, which is created when a write blocks and cleared when it proceeds.
-    stalled: Option<Pin<Box<Sleep>>>,
-    refusal: Arc<HeaderRejection>,
+    write_timer: Option<Pin<Box<Sleep>>>,
+    header_rejection: Arc<HeaderRejection>,
     /// The replacement for the HTTP library's response, and the number of its bytes that have been written.
-    instead: Option<(Vec<u8>, usize)>,
+    replacement: Option<(Vec<u8>, usize)>,
     /// The connection state, which is marked as busy whenever bytes arrive.
     activity: Option<Arc<Activity>>,
 }
@@ -58,13 +58,13 @@ impl Socket {
         let first = [0; PREFACE.len()];
         Self {
             stream,
-            patience: timeouts,
-            first,
+            timeouts,
+            first_bytes: first,
             filled: 0,
-            given: 0,
-            stalled: None,
-            refusal: header_rejection,
-            instead: None,
+            replayed: 0,
+            write_timer: None,
+            header_rejection,
+            replacement: None,
             activity: None,
         }
     }
@@ -90,26 +90,26 @@ impl Socket {
     /// # Errors
     /// Returns an error if the bytes do not arrive in time or the connection fails.
     pub(super) async fn detect_version(&mut self) -> io::Result<Version> {
-        tokio::time::timeout(self.patience.first_bytes, self.read_preface()).await?
+        tokio::time::timeout(self.timeouts.first_bytes, self.read_preface()).await?
     }
 
     async fn read_preface(&mut self) -> io::Result<Version> {
         while self.filled < PREFACE.len() {
-            let read = self.stream.read(&mut self.first[self.filled..]).await?;
+            let read = self.stream.read(&mut self.first_bytes[self.filled..]).await?;
             self.filled += read;
-            if read == 0 || !PREFACE.starts_with(&self.first[..self.filled]) {
-                return Ok(Version::One);
+            if read == 0 || !PREFACE.starts_with(&self.first_bytes[..self.filled]) {
+                return Ok(Version::Http1);
             }
         }
-        Ok(Version::Two)
+        Ok(Version::Http2)
     }
 
     /// Writes the replacement for `reply`, if there is one, and reports `reply` as written.
     fn poll_write_replacement(&mut self, cx: &mut Context<'_>, reply: &[u8]) -> Option<Poll<io::Result<usize>>> {
-        if self.instead.is_none() && is_bare_rejection(reply) {
-            self.instead = Some((self.refusal.reply(&self.first[..self.filled]), 0));
+        if self.replacement.is_none() && is_bare_rejection(reply) {
+            self.replacement = Some((self.header_rejection.reply(&self.first_bytes[..self.filled]), 0));
         }
-        let (text, written) = self.instead.as_mut()?;
+        let (text, written) = self.replacement.as_mut()?;
         while *written < text.len() {
             match Pin::new(&mut self.stream).poll_write(cx, &text[*written..]) {
                 Poll::Ready(Ok(more)) => *written += more,
@@ -121,22 +121,22 @@ impl Socket {
 
     fn check_write_timeout<T>(&mut self, cx: &mut Context<'_>, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
-            self.stalled = None;
+            self.write_timer = None;
             return outcome;
         }
-        let stalled = self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(self.patience.write)));
+        let stalled = self.write_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(self.timeouts.write)));
         ready!(stalled.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Replays the first bytes, and then reads from the stream.
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.given == self.filled {
+        if self.replayed == self.filled {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
-        let length = buf.remaining().min(self.filled - self.given);
-        buf.put_slice(&self.first[self.given..self.given + length]);
-        self.given += length;
+        let length = buf.remaining().min(self.filled - self.replayed);
+        buf.put_slice(&self.first_bytes[self.replayed..self.replayed + length]);
+        self.replayed += length;
         // Also read what follows. hyper doubles its buffer if the headers arrive in pieces, and never shrinks it.
         match Pin::new(&mut self.stream).poll_read(cx, buf) {
             Poll::Ready(Err(broken)) => Poll::Ready(Err(broken)),
@@ -185,7 +185,7 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.instead.is_some() {
+        if self.replacement.is_some() {
             // Closing with unread headers would reset the connection and lose the response.
             let mut rest = vec![0; 64 << 10];
             while self.stream.try_read(&mut rest).is_ok_and(|read| read > 0) {}

@@ -28,9 +28,9 @@ impl Call {
         let terms = &self.terms;
         let (status, http_status, usage) = self.final_usage(ending);
         // A response from the cache uses no model's tokens.
-        let charged = if usage.repeated_at_percent.is_some() { 0 } else { usage.total() };
+        let charged = if usage.cache_hit_price_percent.is_some() { 0 } else { usage.total() };
         let is_known = usage.basis != UsageBasis::Implausible && !matches!(ending, CallEnding::Unknown { .. });
-        let is_response = is_known && matches!(ending, CallEnding::Answered { http_status: 200..=299, .. });
+        let is_response = is_known && matches!(ending, CallEnding::Completed { http_status: 200..=299, .. });
         let (charge, billed) = self.bill(&usage, target);
         let mut used = Spend { tokens: charged, cost_nano_usd: charge.nano_usd, ..Spend::default() };
         // A session budget must never be exceeded, so an unknown outcome costs the worst case.
@@ -40,10 +40,10 @@ impl Call {
         if let Some(percent) = terms.cached_percent {
             used = counted_spend::actual_spend(&usage, used, percent);
         }
-        if let Some(learner) = terms.learns.as_ref().filter(|_| is_response) {
+        if let Some(learner) = terms.learner.as_ref().filter(|_| is_response) {
             learner.record(&usage, used, terms.prompt_tokens);
         }
-        if let Some(cell) = terms.used.as_ref().filter(|_| is_response) {
+        if let Some(cell) = terms.usage_cell.as_ref().filter(|_| is_response) {
             cell.get_or_init(|| (usage.clone(), terms.cache_write_percent));
         }
         let settled = SettledAttempt {
@@ -57,9 +57,9 @@ impl Call {
             streamed: terms.streamed,
             latency_us: base::clock::boot_us().saturating_sub(self.started_us),
             wait_us: u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX),
-            findings: terms.findings.as_ref().and_then(|findings| findings.settle()),
-            id_at_provider: self.id_at_provider.clone(),
-            billed: billed.filter(|_| self.notes_terms && (is_known || terms.measure.is_some())),
+            guardrail_matches: terms.findings.as_ref().and_then(|findings| findings.settle()),
+            provider_request_id: self.provider_request_id.clone(),
+            billing_details: billed.filter(|_| self.records_terms && (is_known || terms.usage_estimate.is_some())),
         };
         self.report_to_batch(&usage, &settled);
         let has_marketplace_price = is_known && (200..300).contains(&http_status) && usage.total() > 0;
@@ -69,7 +69,7 @@ impl Call {
         self.metrics.record_upstream_time(&open.intent().target, settled.latency_us);
         let call = open.intent().call;
         if let Some(mut decision) = decision {
-            decision.facts.end = decision_outcome(&settled, used, open.intent());
+            decision.details.end = decision_outcome(&settled, used, open.intent());
             open.set_decision(decision);
         }
         if let Err(cause) = open.settle(&settled) {
@@ -92,10 +92,10 @@ impl Call {
             prices: &*self.prices,
             target,
             tools: terms.tools.as_deref(),
-            is_dealt: terms.deal.is_some(),
+            has_marketplace_price: terms.deal.is_some(),
         };
         let (charge, billed) = biller.bill(usage);
-        let billed = if self.notes_all_terms { Some(billed) } else { billed.for_previous_release() };
+        let billed = if self.records_all_terms { Some(billed) } else { billed.for_previous_release() };
         (charge, billed)
     }
 
@@ -107,7 +107,7 @@ impl Call {
             cost_nano_usd: settled.cost_nano_usd,
             price: &self.terms.price,
             cache_write_percent: self.terms.cache_write_percent,
-            took_us: settled.latency_us,
+            duration_us: settled.latency_us,
         });
     }
 
@@ -115,23 +115,23 @@ impl Call {
     /// has disconnected, so releasing the capacity immediately could exceed its concurrency limit.
     fn release_delay(&self, ending: &CallEnding) -> Duration {
         let has_stopped = match ending {
-            CallEnding::Answered { .. } => true,
+            CallEnding::Completed { .. } => true,
             CallEnding::Unread => !self.terms.deal.as_ref().is_some_and(Deal::was_preempted),
-            CallEnding::Cut { by, .. } | CallEnding::Unknown { by } => *by == InterruptSource::Upstream,
+            CallEnding::Interrupted { by, .. } | CallEnding::Unknown { by } => *by == InterruptSource::Upstream,
         };
         if has_stopped { Duration::ZERO } else { self.cancel_grace }
     }
 
     /// Counts the call's tokens, and the request's outcome if no further call follows.
     fn record_metrics(&self, usage: &Usage, status: Status, http_status: u16) {
-        if usage.repeated_at_percent.is_none() {
+        if usage.cache_hit_price_percent.is_none() {
             self.metrics.record_settlement(usage.prompt, usage.completion, self.reserved);
         }
         if self.is_last {
             self.metrics.record_outcome(match status {
                 Status::Ok if (200..300).contains(&http_status) => RequestOutcome::Ok,
-                Status::Ok => RequestOutcome::Refused,
-                Status::Cut | Status::Lost => RequestOutcome::Cut,
+                Status::Ok => RequestOutcome::Rejected,
+                Status::Cut | Status::Lost => RequestOutcome::Interrupted,
             });
         }
     }
@@ -140,10 +140,10 @@ impl Call {
     fn final_usage(&self, ending: &CallEnding) -> (Status, u16, Usage) {
         let terms = &self.terms;
         let (status, http_status, mut usage) = match ending {
-            CallEnding::Answered { http_status, usage } => (Status::Ok, *http_status, usage.clone()),
-            CallEnding::Cut { http_status, usage, .. } => (Status::Cut, *http_status, usage.clone()),
+            CallEnding::Completed { http_status, usage } => (Status::Ok, *http_status, usage.clone()),
+            CallEnding::Interrupted { http_status, usage, .. } => (Status::Cut, *http_status, usage.clone()),
             CallEnding::Unread => (Status::Cut, 0, Usage::default()),
-            CallEnding::Unknown { .. } if terms.measure.is_some() => {
+            CallEnding::Unknown { .. } if terms.usage_estimate.is_some() => {
                 (Status::Cut, 0, self.endpoint_usage(&ReportedUsage::default()))
             }
             CallEnding::Unknown { .. } => (Status::Cut, 0, Usage::worst_case(terms.prompt_tokens, self.reserved)),
@@ -155,7 +155,7 @@ impl Call {
         if let Some(tools) = terms.tools.as_ref().filter(|_| terms.deal.is_none()) {
             match ending {
                 CallEnding::Unknown { .. } if terms.is_conservative => tools.assume_one_call(&mut usage),
-                CallEnding::Cut { .. } if terms.is_conservative && terms.streamed && usage.completion > 0 => {
+                CallEnding::Interrupted { .. } if terms.is_conservative && terms.streamed && usage.completion > 0 => {
                     tools.assume_unannounced_searches(&mut usage)
                 }
                 _ => {}
@@ -168,7 +168,7 @@ impl Call {
 
 /// Returns the reason why a call's cost can differ from the provider's bill.
 fn incomplete_reason(ending: &CallEnding, usage: &Usage, is_unpriced: bool) -> Option<IncompleteReason> {
-    let is_reported = matches!(ending, CallEnding::Answered { .. }) && usage.basis == UsageBasis::Reported;
+    let is_reported = matches!(ending, CallEnding::Completed { .. }) && usage.basis == UsageBasis::Reported;
     match usage.basis {
         _ if usage.total() == 0 && usage.hosted == HostedCalls::default() && usage.units == Units::default() => None,
         UsageBasis::Implausible => Some(IncompleteReason::Implausible),
@@ -179,13 +179,13 @@ fn incomplete_reason(ending: &CallEnding, usage: &Usage, is_unpriced: bool) -> O
 
 /// Returns the call's outcome for its decision record.
 fn decision_outcome(settled: &SettledAttempt, used: Spend, intent: &Intent) -> AttemptEnd {
-    AttemptEnd::Called(CallDetails {
+    AttemptEnd::Sent(CallDetails {
         http_status: settled.http_status,
-        is_cut: settled.status != Status::Ok,
+        is_interrupted: settled.status != Status::Ok,
         prompt_tokens: settled.prompt_tokens,
         completion_tokens: settled.completion_tokens,
         charged: used.into(),
-        took_us: settled.latency_us,
+        duration_us: settled.latency_us,
         quotas: intent.counted.quotas,
     })
 }

@@ -14,15 +14,15 @@ pub(super) struct MeteredConnection {
     pub(super) io: TokioIo<Upgraded>,
     pub(super) memory: BufferReservation,
     /// The reason why reading failed, if the memory budget was exhausted.
-    pub(super) refused: Option<Error>,
+    pub(super) rejection: Option<Error>,
 }
 
 impl AsyncRead for MeteredConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, into))?;
-        self.refused = self.memory.add(into.filled().len() - before).err();
-        Poll::Ready(if self.refused.is_some() { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) })
+        self.rejection = self.memory.add(into.filled().len() - before).err();
+        Poll::Ready(if self.rejection.is_some() { Err(io::ErrorKind::OutOfMemory.into()) } else { Ok(()) })
     }
 }
 

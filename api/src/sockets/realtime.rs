@@ -55,49 +55,49 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
         Ok(handshake) => handshake,
         Err(error) => return response_headers::finish(&app, &context, Err(error)),
     };
-    let request = handshake.asker.request(json!({ "model": model }).to_string().into());
-    let mut opened = handshake.asker.run_pipeline(Route::from_kind(&REALTIME), request).await;
-    let Some(HeldCall { call, on, screening, socket: Some(provider), .. }) = HeldCall::take(&mut opened) else {
+    let request = handshake.context.request(json!({ "model": model }).to_string().into());
+    let mut opened = handshake.context.run_pipeline(Route::from_kind(&REALTIME), request).await;
+    let Some(HeldCall { call, info: on, screening, socket: Some(provider), .. }) = HeldCall::take(&mut opened) else {
         return opened;
     };
-    call.end(CallEnding::Answered { http_status: 200, usage: Usage::default() });
-    if screening.as_ref().is_some_and(|rules| rules.outside.is_some()) {
+    call.end(CallEnding::Completed { http_status: 200, usage: Usage::default() });
+    if screening.as_ref().is_some_and(|rules| rules.external.is_some()) {
         return response_headers::finish(&app, &context, Err(Error::NotScreened));
     }
     handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |socket_context, client| {
-        Conversation::new(socket_context, client, provider, on.line, Transcripts::new(screening)).serve()
+        Conversation::new(socket_context, client, provider, on.route, Transcripts::new(screening)).serve()
     })
 }
 
 /// The reason why a session ends.
 #[derive(Debug)]
 enum CloseReason {
-    ClientLeft,
-    ProviderLeft,
+    ClientDisconnected,
+    ProviderDisconnected,
     /// A request was rejected, and the client has received the error.
-    Refused,
+    Rejected,
     /// The node is stopping, or the socket has reached its maximum age.
-    Due,
+    DrainingOrExpired,
 }
 
 /// The admission of a requested response. It resolves to the requesting event and the pipeline's result.
 type Admission = BoxFuture<'static, (Value, Response<Body>)>;
 
 struct Conversation {
-    asker: SocketContext,
+    context: SocketContext,
     client: ClientSocket,
     provider: ProviderSocket,
-    line: RealtimeRoute,
+    route: RealtimeRoute,
     settings: Settings,
     transcripts: Transcripts,
     /// Whether the provider has created the session. `awaits_update` is set until it acknowledges the gateway's own
     /// update.
-    has_begun: bool,
+    has_started: bool,
     awaits_update: bool,
     /// The responses that are waiting for capacity. They move to `requested`, by event ID, once they are sent, and to
     /// `running`, by response ID, once they start.
     admitting: FuturesOrdered<Admission>,
-    asked: VecDeque<(Value, RunningResponse)>,
+    requested: VecDeque<(Value, RunningResponse)>,
     running: HashMap<String, RunningResponse>,
     /// The running transcriptions by item ID.
     transcribing: HashMap<String, HeldCall>,
@@ -106,11 +106,11 @@ struct Conversation {
     new_tokens: u64,
     /// The number of base64 characters in the provider's audio buffer. The next two fields are the start and duration
     /// of the speech in that buffer.
-    buffered: u64,
-    speech_began_ms: u64,
+    buffered_chars: u64,
+    speech_started_ms: u64,
     speech_ms: Option<u64>,
     /// Whether a rejection was final, e.g. for an exhausted quota. The session then ends after the running responses.
-    is_spent: bool,
+    has_final_rejection: bool,
     /// Whether the session is ending, so that no more events are sent to the client.
     is_ending: bool,
 }
@@ -124,24 +124,24 @@ impl Conversation {
         transcripts: Transcripts,
     ) -> Self {
         Self {
-            asker: socket_context,
+            context: socket_context,
             client,
             provider,
-            line: route,
+            route,
             settings: Settings::default(),
             transcripts,
-            has_begun: false,
+            has_started: false,
             awaits_update: false,
             admitting: FuturesOrdered::new(),
-            asked: VecDeque::new(),
+            requested: VecDeque::new(),
             running: HashMap::new(),
             transcribing: HashMap::new(),
             known_tokens: 0,
             new_tokens: 0,
-            buffered: 0,
-            speech_began_ms: 0,
+            buffered_chars: 0,
+            speech_started_ms: 0,
             speech_ms: None,
-            is_spent: false,
+            has_final_rejection: false,
             is_ending: false,
         }
     }
@@ -152,42 +152,42 @@ impl Conversation {
                 break end;
             }
         };
-        if matches!(end, CloseReason::ProviderLeft) {
-            self.reject(&Error::UpstreamCut, &Value::Null).await;
+        if matches!(end, CloseReason::ProviderDisconnected) {
+            self.reject(&Error::UpstreamInterrupted, &Value::Null).await;
         }
         self.settle(&end).await;
         let _ = tokio::time::timeout(SETTLE_TIMEOUT, self.provider.close(None)).await;
         let (code, reason) = match end {
-            CloseReason::ClientLeft => (CloseCode::Normal, ""),
-            CloseReason::ProviderLeft => (CloseCode::Error, "The provider closed the session."),
-            CloseReason::Refused => (CloseCode::Policy, "Request rejected. See the last error event for details."),
-            CloseReason::Due => (CloseCode::Restart, "Open a new connection to continue."),
+            CloseReason::ClientDisconnected => (CloseCode::Normal, ""),
+            CloseReason::ProviderDisconnected => (CloseCode::Error, "The provider closed the session."),
+            CloseReason::Rejected => (CloseCode::Policy, "Request rejected. See the last error event for details."),
+            CloseReason::DrainingOrExpired => (CloseCode::Restart, "Open a new connection to continue."),
         };
         self.client.close(code, reason).await;
     }
 
     fn is_between_responses(&self) -> bool {
-        self.admitting.is_empty() && self.asked.is_empty() && self.running.is_empty()
+        self.admitting.is_empty() && self.requested.is_empty() && self.running.is_empty()
     }
 
     async fn step(&mut self) -> Result<(), CloseReason> {
-        if self.is_between_responses() && self.is_spent {
-            return Err(CloseReason::Refused);
+        if self.is_between_responses() && self.has_final_rejection {
+            return Err(CloseReason::Rejected);
         }
         if self.is_between_responses() && self.client.should_close() {
-            self.reject(&Error::SocketEnds, &Value::Null).await;
-            return Err(CloseReason::Due);
+            self.reject(&Error::SocketClosing, &Value::Null).await;
+            return Err(CloseReason::DrainingOrExpired);
         }
         // Preserve event order by not reading from the client while its response request awaits admission.
-        let should_read = self.has_begun && self.admitting.is_empty();
+        let should_read = self.has_started && self.admitting.is_empty();
         tokio::select! {
             Some((event, reply)) = self.admitting.next() => self.on_admitted(event, reply).await,
             message = self.provider.next() => self.on_provider_event(message.and_then(Result::ok)).await,
             heard = self.client.next(should_read) => match heard {
                 SocketEvent::Text(event) => self.on_client_event(event).await,
-                SocketEvent::Look => self.run_periodic_checks().await,
+                SocketEvent::CheckDue => self.run_periodic_checks().await,
                 SocketEvent::TooLarge(error) => self.end_with(&error).await,
-                SocketEvent::Gone => Err(CloseReason::ClientLeft),
+                SocketEvent::Closed => Err(CloseReason::ClientDisconnected),
             },
         }
     }
@@ -198,13 +198,13 @@ impl Conversation {
         }
         let now = Instant::now();
         self.transcribing.retain(|_, held| held.deadline > now);
-        let mut responses = self.asked.iter().map(|(_, response)| response).chain(self.running.values());
+        let mut responses = self.requested.iter().map(|(_, response)| response).chain(self.running.values());
         if responses.any(|response| response.deadline <= now)
-            || !self.has_begun && self.client.opened.elapsed() > SESSION_START_TIMEOUT
+            || !self.has_started && self.client.opened.elapsed() > SESSION_START_TIMEOUT
         {
             return self.end_with(&Error::UpstreamTimeout).await;
         }
-        if self.client.ping_if_idle().await { Ok(()) } else { Err(CloseReason::ClientLeft) }
+        if self.client.ping_if_idle().await { Ok(()) } else { Err(CloseReason::ClientDisconnected) }
     }
 
     /// Cancels the running responses and waits for the provider to report their usage. Unreported usage is charged as
@@ -222,10 +222,13 @@ impl Conversation {
             Ok::<(), CloseReason>(())
         };
         let _ = tokio::time::timeout(SETTLE_TIMEOUT, heard_out).await;
-        let by =
-            if matches!(end, CloseReason::ProviderLeft) { InterruptSource::Upstream } else { InterruptSource::Client };
+        let by = if matches!(end, CloseReason::ProviderDisconnected) {
+            InterruptSource::Upstream
+        } else {
+            InterruptSource::Client
+        };
         let responses = self
-            .asked
+            .requested
             .drain(..)
             .map(|(_, response)| response)
             .chain(self.running.drain().map(|(_, response)| response));
@@ -238,24 +241,25 @@ impl Conversation {
     }
 
     async fn send_to_provider(&mut self, event: String) -> Result<(), CloseReason> {
-        let sent = tokio::time::timeout(self.asker.app.client.idle_max, self.provider.send(Message::text(event))).await;
-        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(CloseReason::ProviderLeft) }
+        let sent =
+            tokio::time::timeout(self.context.app.client.idle_max, self.provider.send(Message::text(event))).await;
+        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(CloseReason::ProviderDisconnected) }
     }
 
     async fn send_to_client(&mut self, event: String) -> Result<(), CloseReason> {
-        if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(CloseReason::ClientLeft) }
+        if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(CloseReason::ClientDisconnected) }
     }
 
     /// Sends the client an error about its event with the ID `event_id`.
     async fn reject(&mut self, error: &Error, event_id: &Value) {
-        let reply = envelope::respond(error, Family::Openai, self.asker.app.ids.next());
+        let reply = envelope::respond(error, Family::Openai, self.context.app.request_ids.next());
         self.forward_rejection(reply, event_id).await;
     }
 
     /// Sends the client a rejection from the pipeline. Returns whether later responses would also be rejected.
     async fn forward_rejection(&mut self, reply: Response<Body>, event_id: &Value) -> bool {
         let mut event = envelope::as_socket_event(reply).await;
-        event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
+        event["event_id"] = self.context.app.request_ids.next().to_string().replace("req_", "event_").into();
         event["error"]["event_id"] = event_id.clone();
         let is_final = matches!(event["status"].as_u64(), Some(401..=404))
             || event["error"]["type"] == "insufficient_quota"
@@ -267,6 +271,6 @@ impl Conversation {
 
     async fn end_with(&mut self, error: &Error) -> Result<(), CloseReason> {
         self.reject(error, &Value::Null).await;
-        Err(CloseReason::Refused)
+        Err(CloseReason::Rejected)
     }
 }

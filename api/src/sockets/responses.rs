@@ -41,8 +41,8 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
     let mut context = inference::new_context(&app, &request, Family::Openai);
     let opened = async {
         let mut handshake = Handshake::from_request(app.clone(), request)?;
-        context.caller = Some(handshake.asker.authenticate(RouteGroup::Chat).await?);
-        remove_beta_header(Arc::make_mut(&mut handshake.asker.headers));
+        context.caller = Some(handshake.context.authenticate(RouteGroup::Chat).await?);
+        remove_beta_header(Arc::make_mut(&mut handshake.context.headers));
         Ok(handshake.accept(RouteGroup::Chat, HeaderMap::new(), serve))
     };
     let outcome = opened.await;
@@ -65,24 +65,24 @@ struct LastResponse {
     id: String,
     /// All conversation items after the stored response `stored_id`, as a JSON array.
     items: Bytes,
-    kept: Option<String>,
+    stored_id: Option<String>,
 }
 
 /// A message from a running response to its connection.
 enum LaneMessage {
     Event(String),
-    Over(Lane, Option<LastResponse>),
+    Finished(Lane, Option<LastResponse>),
 }
 
 struct Connection {
-    asker: SocketContext,
+    context: SocketContext,
     /// The tasks of the running responses. Dropping them ends their calls.
-    answers: JoinSet<()>,
+    tasks: JoinSet<()>,
     running: HashSet<Lane>,
     /// The queued requests, each with a body that counts against the API key's memory budget.
     waiting: VecDeque<(CreateEvent, Bytes)>,
     remembered: VecDeque<LastResponse>,
-    says: mpsc::Sender<LaneMessage>,
+    sender: mpsc::Sender<LaneMessage>,
     key_id: [u8; 16],
 }
 
@@ -90,8 +90,7 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
     let (sender, mut receiver) = mpsc::channel(16);
     let key_id = client.key_id;
     let (tasks, running, waiting, remembered) = Default::default();
-    let mut connection =
-        Connection { asker: context, answers: tasks, running, waiting, remembered, says: sender, key_id };
+    let mut connection = Connection { context, tasks, running, waiting, remembered, sender, key_id };
     let stopping = client.stopping.clone();
     let (code, reason) = loop {
         if !client.should_close() {
@@ -99,7 +98,7 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
         } else if connection.running.is_empty() {
             // Clients recognize this error code and retry on a new connection.
             for (create, _) in std::mem::take(&mut connection.waiting) {
-                client.send(connection.rejection_event(&Error::SocketEnds, create.lane.as_deref())).await;
+                client.send(connection.rejection_event(&Error::SocketClosing, create.stream_id.as_deref())).await;
             }
             break (CloseCode::Restart, "Open a new connection to continue.");
         }
@@ -107,7 +106,7 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
             () = stopping.cancelled(), if !stopping.is_cancelled() => true,
             Some(receiver) = receiver.recv() => match receiver {
                 LaneMessage::Event(event) => client.send(event).await,
-                LaneMessage::Over(lane, remembered) => {
+                LaneMessage::Finished(lane, remembered) => {
                     connection.end(&lane, remembered);
                     true
                 }
@@ -117,7 +116,7 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
                     Ok(()) => true,
                     Err((error, lane)) => client.send(connection.rejection_event(&error, lane.as_deref())).await,
                 },
-                SocketEvent::Look => match connection.asker.invalid_key_error(RouteGroup::Chat).await {
+                SocketEvent::CheckDue => match connection.context.invalid_key_error(RouteGroup::Chat).await {
                     Some(error) => {
                         client.send(connection.rejection_event(&error, None)).await;
                         break (CloseCode::Policy, "The API key is no longer valid.");
@@ -128,27 +127,27 @@ async fn serve(context: SocketContext, mut client: ClientSocket) {
                     client.send(connection.rejection_event(&error, None)).await;
                     break (CloseCode::Size, "The event is too large.");
                 }
-                SocketEvent::Gone => false,
+                SocketEvent::Closed => false,
             },
         };
         if !is_connected {
             break (CloseCode::Normal, "");
         }
     };
-    connection.answers.shutdown().await;
+    connection.tasks.shutdown().await;
     client.close(code, reason).await;
 }
 
 impl Connection {
     async fn on_client_event(&mut self, event: Bytes) -> Result<(), (Error, Lane)> {
-        let memory = &self.asker.app.bodies.memory;
+        let memory = &self.context.app.body_limits.memory;
         let read = async {
             let _parsing = reserve_for_parsing(memory, self.key_id, Input::Conversation, &event).await?;
             Ok(scan_off_reactor(&event, CreateEvent::read).await??)
         };
         let mut create = read.await.map_err(|error: Error| (error, None))?;
         let body = memory.track_body(self.key_id, std::mem::take(&mut create.body).into());
-        let body = body.map_err(|error| (error, create.lane.clone()))?;
+        let body = body.map_err(|error| (error, create.stream_id.clone()))?;
         self.waiting.push_back((create, body));
         Ok(())
     }
@@ -156,25 +155,25 @@ impl Connection {
     /// Starts the queued requests whose lanes are free, in order.
     fn start_queued(&mut self) {
         while self.running.len() < RUNNING_MAX
-            && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.lane))
+            && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.stream_id))
             && let Some((create, body)) = self.waiting.remove(at)
         {
-            let before = self.remembered.iter().find(|known| Some(&known.id) == create.previous.as_ref());
-            let before = before.map(|known| (known.items.clone(), known.kept.clone()));
-            self.running.insert(create.lane.clone());
+            let before = self.remembered.iter().find(|known| Some(&known.id) == create.previous_response_id.as_ref());
+            let before = before.map(|known| (known.items.clone(), known.stored_id.clone()));
+            self.running.insert(create.stream_id.clone());
             let task = ResponseTask {
-                asker: self.asker.clone(),
-                says: self.says.clone(),
-                lane: create.lane.clone(),
+                context: self.context.clone(),
+                sender: self.sender.clone(),
+                lane: create.stream_id.clone(),
                 key_id: self.key_id,
             };
-            self.answers.spawn(task.run(create, body, before));
+            self.tasks.spawn(task.run(create, body, before));
         }
     }
 
     fn end(&mut self, lane: &Lane, remembered: Option<LastResponse>) {
         self.running.remove(lane);
-        while self.answers.try_join_next().is_some() {}
+        while self.tasks.try_join_next().is_some() {}
         if let Some(remembered) = remembered {
             self.remembered.retain(|known| known.lane != *lane);
             self.remembered.push_front(remembered);
@@ -183,14 +182,14 @@ impl Connection {
     }
 
     fn rejection_event(&self, error: &Error, lane: Option<&str>) -> String {
-        socket::with_stream_id(envelope::socket_event(error, self.asker.app.ids.next()), lane)
+        socket::with_stream_id(envelope::socket_event(error, self.context.app.request_ids.next()), lane)
     }
 }
 
 /// A response in progress.
 struct ResponseTask {
-    asker: SocketContext,
-    says: mpsc::Sender<LaneMessage>,
+    context: SocketContext,
+    sender: mpsc::Sender<LaneMessage>,
     lane: Lane,
     key_id: [u8; 16],
 }
@@ -200,11 +199,11 @@ impl ResponseTask {
         let remembered = match self.respond(create, body, before).await {
             Ok(remembered) => remembered,
             Err(error) => {
-                self.send_event(envelope::socket_event(&error, self.asker.app.ids.next())).await;
+                self.send_event(envelope::socket_event(&error, self.context.app.request_ids.next())).await;
                 None
             }
         };
-        let _ = self.says.send(LaneMessage::Over(self.lane.clone(), remembered)).await;
+        let _ = self.sender.send(LaneMessage::Finished(self.lane.clone(), remembered)).await;
     }
 
     async fn respond(
@@ -213,7 +212,7 @@ impl ResponseTask {
         mut body: Bytes,
         before: Option<(Bytes, Option<String>)>,
     ) -> Result<Option<LastResponse>, Error> {
-        let app = &self.asker.app;
+        let app = &self.context.app;
         if let Some((items, stored_id)) = before {
             let go_on = move |body: &[u8]| {
                 create.body = String::from_utf8_lossy(body).into_owned();
@@ -222,20 +221,20 @@ impl ResponseTask {
             create = engine::off_reactor::off_reactor(&body, go_on).await??;
             drop(body);
             let whole = std::mem::take(&mut create.body);
-            if whole.len() > app.bodies.bytes_max {
-                return Err(Error::BodyTooLarge { limit: app.bodies.bytes_max });
+            if whole.len() > app.body_limits.bytes_max {
+                return Err(Error::BodyTooLarge { limit: app.body_limits.bytes_max });
             }
-            body = app.bodies.memory.track_body(self.key_id, whole.into())?;
+            body = app.body_limits.memory.track_body(self.key_id, whole.into())?;
             // A warm-up does not enter the pipeline, which checks all other requests.
             if !create.generates {
-                reserve_for_parsing(&app.bodies.memory, self.key_id, Input::Conversation, &body).await?;
+                reserve_for_parsing(&app.body_limits.memory, self.key_id, Input::Conversation, &body).await?;
             }
         }
         let end = match create.generates {
             true => {
-                let mut request = self.asker.request(Bytes::new());
+                let mut request = self.context.request(Bytes::new());
                 request.extensions_mut().insert(CountedBody(body.clone()));
-                self.relay(self.asker.run_pipeline(Route::from_wire(Wire::Responses), request).await).await
+                self.relay(self.context.run_pipeline(Route::from_wire(Wire::Responses), request).await).await
             }
             false => Some(self.warm_up(&create).await?),
         };
@@ -244,17 +243,22 @@ impl ResponseTask {
         let Some((id, output)) = end.filter(|_| !is_stored) else { return Ok(None) };
         let items = engine::off_reactor::off_reactor(&body, move |body| socket::conversation(body, &output)).await?;
         // If the conversation does not fit, the client is told that the response is unknown and resends everything.
-        let items = items.filter(|items| items.len() <= app.bodies.bytes_max);
-        let items = items.and_then(|items| app.bodies.memory.track_body(self.key_id, items.into()).ok());
-        Ok(items.map(|items| LastResponse { lane: self.lane.clone(), id, items, kept: create.previous }))
+        let items = items.filter(|items| items.len() <= app.body_limits.bytes_max);
+        let items = items.and_then(|items| app.body_limits.memory.track_body(self.key_id, items.into()).ok());
+        Ok(items.map(|items| LastResponse {
+            lane: self.lane.clone(),
+            id,
+            items,
+            stored_id: create.previous_response_id,
+        }))
     }
 
     /// Handles a warm-up request, with which agents send their instructions in advance. No provider is called and
     /// nothing is charged.
     async fn warm_up(&self, create: &CreateEvent) -> Result<(String, Vec<String>), Error> {
-        let caller = self.asker.authenticate(RouteGroup::Chat).await?;
-        pipeline::find(&self.asker.app, &caller, &create.model)?;
-        let id = self.asker.app.ids.next().to_string().replace("req_", "resp_");
+        let caller = self.context.authenticate(RouteGroup::Chat).await?;
+        pipeline::find(&self.context.app, &caller, &create.model)?;
+        let id = self.context.app.request_ids.next().to_string().replace("req_", "resp_");
         for event in socket::empty_response_events(&id, &create.model, base::clock::wall_us() / 1_000_000) {
             self.send_event(event).await;
         }
@@ -291,6 +295,6 @@ impl ResponseTask {
 
     async fn send_event(&self, event: String) {
         // If the connection is gone, this task is aborted.
-        let _ = self.says.send(LaneMessage::Event(socket::with_stream_id(event, self.lane.as_deref()))).await;
+        let _ = self.sender.send(LaneMessage::Event(socket::with_stream_id(event, self.lane.as_deref()))).await;
     }
 }

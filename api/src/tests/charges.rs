@@ -74,7 +74,7 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
 async fn a_call_is_charged_its_known_usage_and_its_record_marks_what_is_unknown() {
     let gateway = Gateway::start().await;
     let used = Usage { prompt: 10, completion: 5, ..Usage::default() };
-    let answered = |usage| CallEnding::Answered { http_status: 200, usage };
+    let answered = |usage| CallEnding::Completed { http_status: 200, usage };
     let unknown = CallEnding::Unknown { by: InterruptSource::Upstream };
     let implausible = answered(Usage { prompt: u64::MAX, ..used.clone() }.clamp_to_plausible(10, RESERVED));
     let searched = HostedCalls { web_searches: 1, ..HostedCalls::default() };
@@ -91,13 +91,13 @@ async fn a_call_is_charged_its_known_usage_and_its_record_marks_what_is_unknown(
         (unknown.clone(), None, 190_000, Some("estimated")),
         (unknown, Some(WORST), WORST, Some("estimated")),
         (
-            CallEnding::Cut { http_status: 200, usage: used, by: InterruptSource::Client },
+            CallEnding::Interrupted { http_status: 200, usage: used, by: InterruptSource::Client },
             Some(WORST),
             20_000,
             Some("estimated"),
         ),
         (CallEnding::Unread, Some(WORST), 0, None),
-        (CallEnding::Answered { http_status: 429, usage: Usage::default() }, Some(WORST), 0, None),
+        (CallEnding::Completed { http_status: 429, usage: Usage::default() }, Some(WORST), 0, None),
     ];
     for (number, (ending, worst_nano_usd, ..)) in (0..).zip(cases.clone()) {
         begin(&gateway, number, CallTerms { worst_nano_usd, ..CallTerms::default() }).await.end(ending);
@@ -115,8 +115,8 @@ async fn a_pool_learns_the_ratio_of_limit_usage_to_the_gateways_token_count() {
     for number in 0..3 {
         let learns = Some(UsageLearner { pool: pool.clone(), choices: Some(1) });
         let cached_percent = Some(100);
-        let call = begin(&gateway, number, CallTerms { learns, cached_percent, ..CallTerms::default() }).await;
-        call.end(CallEnding::Answered {
+        let call = begin(&gateway, number, CallTerms { learner: learns, cached_percent, ..CallTerms::default() }).await;
+        call.end(CallEnding::Completed {
             http_status: 200,
             usage: Usage { prompt: 6, completion: 5, ..Usage::default() },
         });

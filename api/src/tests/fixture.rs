@@ -64,12 +64,12 @@ impl Gateway {
             admission: Admission::disabled(),
             identity,
             journal: Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap(),
-            board: Arc::new(limit_status::NoLimits),
+            limit_status: Arc::new(limit_status::NoLimits),
             circuits: engine::Circuits::disabled(),
-            uploads: dir.path().to_owned(),
-            answers: engine::ResponseStoreHandle::disabled(),
+            upload_dir: dir.path().to_owned(),
+            response_store: engine::ResponseStoreHandle::disabled(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::duplicate_instances::DuplicateInstances::default(),
+            duplicates: engine::duplicate_instances::DuplicateInstances::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();

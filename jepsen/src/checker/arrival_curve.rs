@@ -117,8 +117,10 @@ fn requested_tokens(history: &RunHistory, arrival: &Arrival) -> Option<u64> {
 /// node resumed, up to one per thread.
 fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
     let mut late = BTreeSet::new();
-    for fault in history.faults.iter().filter(|fault| fault.nemesis.starts_with("pause") && fault.struck_us.is_some()) {
-        let (Some(struck_us), Some(resumed_us)) = (fault.struck_us, fault.to_us) else { continue };
+    for fault in
+        history.faults.iter().filter(|fault| fault.nemesis.starts_with("pause") && fault.took_effect_us.is_some())
+    {
+        let (Some(struck_us), Some(resumed_us)) = (fault.took_effect_us, fault.to_us) else { continue };
         let in_hand = history.arrivals.iter().enumerate().filter(|(_, (at_us, arrival))| {
             let op = arrival.op.and_then(|op| history.op(op));
             let soon_after = resumed_us.saturating_sub(20_000)..resumed_us + AFTER_PAUSE_US;

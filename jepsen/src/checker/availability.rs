@@ -75,10 +75,10 @@ mod tests {
             nemesis: "kill".into(),
             nodes: vec![1],
             from_us: 10_000_000,
-            struck_us: None,
+            took_effect_us: None,
             to_us: Some(11_000_000),
             notes: Vec::new(),
-            broken: None,
+            violation: None,
         };
         assert!(overlaps(&fault, 9_000_000, 10_500_000));
         assert!(overlaps(&fault, 12_000_000, 20_000_000));

@@ -24,11 +24,12 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     for fault in &history.faults {
         let counts = injections.entry(fault.nemesis.as_str()).or_default();
         counts.0 += 1;
-        counts.1 += u64::from(fault.struck_us.is_some());
+        counts.1 += u64::from(fault.took_effect_us.is_some());
     }
     for (name, (attempts, effective)) in injections {
         let mut summary = format!("took effect in {effective} of {attempts} attempts");
-        let violations: Vec<&str> = faults_by_name(history, name).filter_map(|fault| fault.broken.as_deref()).collect();
+        let violations: Vec<&str> =
+            faults_by_name(history, name).filter_map(|fault| fault.violation.as_deref()).collect();
         if !violations.is_empty() {
             findings.push(Finding::new(
                 format!("coverage {name}"),
@@ -38,7 +39,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             continue;
         }
         let verdict = if effective > 0 { Verdict::Valid } else { Verdict::Unknown };
-        let failed = faults_by_name(history, name).filter(|fault| fault.struck_us.is_none());
+        let failed = faults_by_name(history, name).filter(|fault| fault.took_effect_us.is_none());
         if let Some(note) = failed.filter_map(|fault| fault.notes.last()).next() {
             summary = format!("{summary}; failed attempt: {note}");
         }
@@ -62,17 +63,17 @@ mod tests {
             nemesis: nemesis.into(),
             nodes: Vec::new(),
             from_us: 1,
-            struck_us,
+            took_effect_us: struck_us,
             to_us: Some(2),
             notes: Vec::new(),
-            broken: None,
+            violation: None,
         };
         let header = Header {
             asked: vec!["kill".into(), "pause".into(), "term".into()],
             skipped: vec![("power".into(), "no compiler".into())],
             ..Header::default()
         };
-        let broken = Fault { broken: Some("it served".into()), ..fault("disk", Some(1)) };
+        let broken = Fault { violation: Some("it served".into()), ..fault("disk", Some(1)) };
         let faults = vec![broken, fault("kill", Some(1)), fault("kill", None), fault("pause", None)];
         let findings = check(&RunHistory { header, faults, ..RunHistory::default() });
         let verdicts: Vec<_> = findings.iter().map(|finding| (finding.checker.as_str(), finding.verdict)).collect();

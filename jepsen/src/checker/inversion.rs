@@ -26,14 +26,14 @@ pub(super) const CHECKER: Checker = Checker {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ServedRequest {
     pub(super) priority: u8,
-    pub(super) came_us: u64,
+    pub(super) arrived_us: u64,
     pub(super) admitted_us: u64,
 }
 
 impl ServedRequest {
     /// Returns the request's effective priority at the given time, including aging.
     pub(super) fn priority_at(self, at_us: u64) -> u64 {
-        let gained = at_us.saturating_sub(self.came_us) / (AGING_QUANTUM_MS * 1_000);
+        let gained = at_us.saturating_sub(self.arrived_us) / (AGING_QUANTUM_MS * 1_000);
         u64::from(self.priority).saturating_sub(gained).max(u64::from(self.priority.min(1)))
     }
 }
@@ -52,7 +52,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
 }
 
 fn check_pool(pool: &str, served: &[ServedRequest], history: &RunHistory) -> Finding {
-    let fault_free = served.iter().filter(|served| history.is_fault_free(served.came_us, served.admitted_us));
+    let fault_free = served.iter().filter(|served| history.is_fault_free(served.arrived_us, served.admitted_us));
     let mut inversions: Vec<u64> = fault_free.map(|one| inversion_us(*one, served)).collect();
     inversions.sort_unstable();
     let name = format!("inversion {pool}");
@@ -66,7 +66,7 @@ fn check_pool(pool: &str, served: &[ServedRequest], history: &RunHistory) -> Fin
         _ if p99_us <= BOUND_US + history.stall_us + history.header.distances.decision_us() => Verdict::Valid,
         _ => Verdict::Invalid,
     };
-    let longest_us = served.iter().map(|one| one.admitted_us - one.came_us).max().unwrap_or(0);
+    let longest_us = served.iter().map(|one| one.admitted_us - one.arrived_us).max().unwrap_or(0);
     let summary = format!(
         "{} requests in fault-free periods: p99 {:.1} ms, max {:.1} ms; longest wait overall {:.2} s",
         inversions.len(),
@@ -82,17 +82,18 @@ pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedReq
         let Call::Chat(chat) = &op.call else { return None };
         let response = op.response().filter(|response| response.admitted_us > 0 && chat.model == pool)?;
         let arrived_us = response.admitted_us.saturating_sub(response.wait_ms * 1_000);
-        Some(ServedRequest { priority: chat.priority, came_us: arrived_us, admitted_us: response.admitted_us })
+        Some(ServedRequest { priority: chat.priority, arrived_us, admitted_us: response.admitted_us })
     };
     history.ops.iter().filter_map(one).collect()
 }
 
 /// Returns the longest inversion that `passed` experienced. `all` must be sorted by admission time.
 fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
-    let from = all.partition_point(|other| other.admitted_us <= passed.came_us);
+    let from = all.partition_point(|other| other.admitted_us <= passed.arrived_us);
     let overtakers = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
     let less = overtakers.filter(|other| other.priority_at(other.admitted_us) > passed.priority_at(other.admitted_us));
-    let long = |other: &ServedRequest| (other.admitted_us - passed.came_us).min(passed.admitted_us - other.admitted_us);
+    let long =
+        |other: &ServedRequest| (other.admitted_us - passed.arrived_us).min(passed.admitted_us - other.admitted_us);
     less.map(long).max().unwrap_or(0)
 }
 
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     fn one(priority: u8, came_ms: u64, admitted_ms: u64) -> ServedRequest {
-        ServedRequest { priority, came_us: came_ms * 1_000, admitted_us: admitted_ms * 1_000 }
+        ServedRequest { priority, arrived_us: came_ms * 1_000, admitted_us: admitted_ms * 1_000 }
     }
 
     #[test]

@@ -31,8 +31,8 @@ pub(super) struct Span<E> {
 pub(super) enum SearchResult {
     Linearizable,
     /// The history is not linearizable. Contains the ID of the operation that could not have taken effect.
-    Broken(u64),
-    TooMany,
+    NotLinearizable(u64),
+    TooManyConfigurations,
 }
 
 /// Returns whether this order explains every response and places no operation before another that had already ended
@@ -90,11 +90,11 @@ where
                 }
             }
             if seen.len() > CONFIGURATIONS_MAX {
-                return SearchResult::TooMany;
+                return SearchResult::TooManyConfigurations;
             }
         }
         if configurations.is_empty() {
-            return SearchResult::Broken(spans[place].id);
+            return SearchResult::NotLinearizable(spans[place].id);
         }
         open.remove(&place);
     }

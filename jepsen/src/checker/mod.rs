@@ -164,7 +164,7 @@ const PER_CLUSTER_CHECKERS: [&str; 8] = [
 
 /// Runs every checker on a history.
 pub(crate) fn check_all(history: &RunHistory) -> Vec<Finding> {
-    if let Some((error, ended)) = &history.unmended {
+    if let Some((error, ended)) = &history.restart_failure {
         // The data that the checkers need can be collected only when every node is running.
         let verdict = if *ended { Verdict::Invalid } else { Verdict::Unknown };
         return vec![Finding::new("mend", verdict, error.lines().next().unwrap_or_default())];
@@ -260,7 +260,7 @@ mod tests {
             (op.invoked_us, arrival)
         };
         let arrivals = ops.iter().map(arrival).collect();
-        let recoveries = vec![Recovery { at_us: 20 * S, sure_us: 15 * S, lost: [(1, 30 * S)].into() }];
+        let recoveries = vec![Recovery { at_us: 20 * S, replicated_until_us: 15 * S, lost: [(1, 30 * S)].into() }];
         let header = Header { pools: vec![pool], ..Header::default() };
         let history = RunHistory { header, ops, arrivals, recoveries, ..RunHistory::default() };
         let findings = check_all(&history);

@@ -130,7 +130,7 @@ fn is_connected(history: &RunHistory, request: &Wait) -> bool {
     let Some(first @ (Some(leader), _)) = leaders.next() else { return false };
     // A fault that missed does not list its nodes.
     let is_involved = |fault: &Fault| {
-        fault.struck_us.is_none() || fault.nodes.contains(&request.node) || fault.nodes.contains(&leader)
+        fault.took_effect_us.is_none() || fault.nodes.contains(&request.node) || fault.nodes.contains(&leader)
     };
     let overlaps =
         |fault: &&Fault| fault.from_us <= request.to_us && fault.to_us.is_none_or(|end_us| from_us <= end_us);
@@ -159,7 +159,7 @@ mod tests {
     /// Node 1 is the leader and serves a backlog of 2 s for 40 s. Node `faulty` has a fault the whole time.
     fn history(faulty: u64, urgent: impl Iterator<Item = Op>) -> RunHistory {
         let pools = vec![Pool { name: "m".into(), has_backlog: true, ..Pool::default() }];
-        let fault = Fault { nodes: vec![faulty], struck_us: Some(0), ..Fault::default() };
+        let fault = Fault { nodes: vec![faulty], took_effect_us: Some(0), ..Fault::default() };
         let state = NodeState { leader: Some(1), term: 1, ..NodeState::default() };
         RunHistory {
             header: Header { nodes: 3, pools, ..Header::default() },

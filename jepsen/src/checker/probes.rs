@@ -28,7 +28,7 @@ pub(super) const CHECKER: Checker = Checker {
 struct OpenPeriod {
     from_us: u64,
     to_us: u64,
-    refused_us: BTreeMap<u64, u64>,
+    first_rejection_us: BTreeMap<u64, u64>,
 }
 
 fn check(history: &RunHistory) -> Vec<Finding> {
@@ -48,7 +48,7 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
         for (at_us, arrival) in arrivals.iter().filter(|(at_us, _)| (period.from_us..=period.to_us).contains(at_us)) {
             let Some(op) = arrival.op.and_then(|op| history.op(op)) else { continue };
             // A request that started earlier may already have been in flight when the circuit breaker opened.
-            let knew = period.refused_us.get(&op.node).filter(|rejected_us| **rejected_us <= op.invoked_us);
+            let knew = period.first_rejection_us.get(&op.node).filter(|rejected_us| **rejected_us <= op.invoked_us);
             if knew.is_none_or(|rejected_us| history.had_fault(op.node, *rejected_us, *at_us)) {
                 continue;
             }
@@ -100,7 +100,7 @@ fn open_periods(history: &RunHistory, pool: &str, arrivals: &[&(u64, Arrival)]) 
         rejection_times.sort_unstable();
         let from_us = *rejection_times.get(minority)?;
         let to_us = successes.get(before).copied().or_else(|| history.stage_us("mend"))?;
-        (from_us < to_us).then_some(OpenPeriod { from_us, to_us, refused_us: rejected_us })
+        (from_us < to_us).then_some(OpenPeriod { from_us, to_us, first_rejection_us: rejected_us })
     };
     rejections.into_iter().filter_map(period).collect()
 }

@@ -18,7 +18,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
 }
 
 fn check_quota(history: &RunHistory, quota: &Quota) -> Finding {
-    let Quota { key, keys, limit, left, .. } = quota;
+    let Quota { key, keys, limit, remaining: left, .. } = quota;
     let price = quota.price.max(1);
     let rows = history.rows.iter().filter(|row| keys.contains(&row.key_id));
     let charged = rows.map(|row| row.charged_tokens).sum::<u64>() * price;
@@ -79,7 +79,8 @@ mod tests {
     fn a_lost_or_double_counted_token_is_invalid() {
         let verdict = |charged_tokens, left| {
             let rows = vec![Row { key_id: "k".into(), charged_tokens, ..Row::default() }];
-            let quota = Quota { key: "k".into(), keys: vec!["k".into()], limit: 100, left, ..Quota::default() };
+            let quota =
+                Quota { key: "k".into(), keys: vec!["k".into()], limit: 100, remaining: left, ..Quota::default() };
             check(&RunHistory { rows, quotas: vec![quota], ..RunHistory::default() })[0].verdict
         };
         assert_eq!(verdict(80, None), Verdict::Valid);
@@ -96,7 +97,7 @@ mod tests {
         let row = |key: &str| Row { key_id: key.into(), charged_tokens: 30, ..Row::default() };
         let verdict = |left| {
             let keys = vec!["a".into(), "b".into()];
-            let quota = Quota { key: "team t".into(), keys, limit: 100, left: Some(left), ..Quota::default() };
+            let quota = Quota { key: "team t".into(), keys, limit: 100, remaining: Some(left), ..Quota::default() };
             let rows = vec![row("a"), row("b"), row("other")];
             check(&RunHistory { rows, quotas: vec![quota], ..RunHistory::default() })[0].verdict
         };

@@ -21,9 +21,9 @@ pub(super) const CHECKER: Checker =
 #[derive(Clone, Copy, Debug)]
 enum Effect {
     /// A granted request. Contains the number of tokens that uncertain refills may have added.
-    Take(i64),
+    Grant(i64),
     /// A rejected request. Contains the number of tokens that uncertain requests may have consumed.
-    Refuse(i64),
+    Reject(i64),
     Refill(i64),
 }
 
@@ -32,8 +32,8 @@ const REQUEST_TOKENS: i64 = PURSE_REQUEST_TOKENS.cast_signed();
 /// Applies an effect to the balance. `left` is the balance if no uncertain operation took effect.
 fn step(left: &i64, effect: &Effect) -> Option<i64> {
     match *effect {
-        Effect::Take(uncertain) => (left + uncertain >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),
-        Effect::Refuse(uncertain) => (left - uncertain < REQUEST_TOKENS).then_some(*left),
+        Effect::Grant(uncertain) => (left + uncertain >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),
+        Effect::Reject(uncertain) => (left - uncertain < REQUEST_TOKENS).then_some(*left),
         Effect::Refill(tokens) => Some(left + tokens),
     }
 }
@@ -58,18 +58,18 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     for (key, ops) in &purses {
         let spans = spans(ops);
         searched += spans.len();
-        rejected += spans.iter().filter(|span| matches!(span.effect, Effect::Refuse(_))).count();
-        granted += spans.iter().filter(|span| matches!(span.effect, Effect::Take(_))).count();
+        rejected += spans.iter().filter(|span| matches!(span.effect, Effect::Reject(_))).count();
+        granted += spans.iter().filter(|span| matches!(span.effect, Effect::Grant(_))).count();
         match search(PURSE_TOKENS.cast_signed(), &spans, step) {
             SearchResult::Linearizable => {}
-            SearchResult::TooMany => {
+            SearchResult::TooManyConfigurations => {
                 return vec![Finding::new(
                     "purse",
                     Verdict::Unknown,
                     format!("{key}: too many configurations to search"),
                 )];
             }
-            SearchResult::Broken(op) => {
+            SearchResult::NotLinearizable(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
                 problems.push(format!("{key}: operation {op} on node {node} cannot be linearized"));
             }
@@ -95,8 +95,8 @@ fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
     };
     let span = |op: &&Op| {
         let effect = match (&op.call, &op.outcome) {
-            (Call::Chat(_), Outcome::Ok(_)) => Effect::Take(before(op, 1)),
-            (Call::Chat(_), Outcome::Fail(reason)) if reason == QUOTA_EXCEEDED => Effect::Refuse(before(op, -1)),
+            (Call::Chat(_), Outcome::Ok(_)) => Effect::Grant(before(op, 1)),
+            (Call::Chat(_), Outcome::Fail(reason)) if reason == QUOTA_EXCEEDED => Effect::Reject(before(op, -1)),
             (Call::Refill { tokens, .. }, Outcome::Ok(_)) => Effect::Refill(tokens.cast_signed()),
             _ => return None,
         };

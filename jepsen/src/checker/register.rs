@@ -63,10 +63,10 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             SearchResult::Linearizable => {
                 Finding::new(name, Verdict::Valid, format!("{counted}; the search found a valid order"))
             }
-            SearchResult::TooMany => {
+            SearchResult::TooManyConfigurations => {
                 Finding::new(name, Verdict::Unknown, format!("{counted}: too many configurations to search"))
             }
-            SearchResult::Broken(op) => {
+            SearchResult::NotLinearizable(op) => {
                 let node = history.op(op).map_or(0, |op| op.node);
                 let message = format!("{counted}; operation {op} on node {node} cannot be linearized");
                 Finding::new(name, Verdict::Invalid, message)
@@ -147,11 +147,11 @@ mod tests {
     #[test]
     fn a_stale_read_is_invalid_and_a_concurrent_read_is_valid() {
         let write = span(1, Effect::Write(5), 10, 20);
-        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 30, 40)]), SearchResult::Broken(2));
+        assert_eq!(search(0, &[write, span(2, Effect::Read(0), 30, 40)]), SearchResult::NotLinearizable(2));
         assert_eq!(search(0, &[write, span(2, Effect::Read(0), 15, 40)]), SearchResult::Linearizable);
         assert_eq!(search(0, &[write, span(2, Effect::Read(5), 30, 40)]), SearchResult::Linearizable);
         let back = [write, span(2, Effect::Read(5), 11, 12), span(3, Effect::Read(0), 13, 14)];
-        assert_eq!(search(0, &back), SearchResult::Broken(3));
+        assert_eq!(search(0, &back), SearchResult::NotLinearizable(3));
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
         let late = [unknown, span(2, Effect::Read(0), 30, 40), span(3, Effect::Read(5), 50, 60)];
         assert_eq!(search(0, &late), SearchResult::Linearizable);
         let back = [unknown, span(2, Effect::Read(5), 30, 40), span(3, Effect::Read(0), 50, 60)];
-        assert_eq!(search(0, &back), SearchResult::Broken(3));
+        assert_eq!(search(0, &back), SearchResult::NotLinearizable(3));
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(search(0, &[write, one, span(3, Effect::Read(6), 60, 70)]), SearchResult::Linearizable);
         assert_ne!(search(0, &[write, one, span(3, Effect::Swap(5, 7), 31, 51)]), SearchResult::Linearizable);
         let lost = [write, span(2, Effect::Swap(5, 6), 30, 40), span(3, Effect::Read(5), 60, 70)];
-        assert_eq!(search(0, &lost), SearchResult::Broken(3));
+        assert_eq!(search(0, &lost), SearchResult::NotLinearizable(3));
     }
 
     #[test]

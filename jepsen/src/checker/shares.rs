@@ -58,12 +58,12 @@ pub(super) struct LimitUsage {
     /// The limit, in units per second or in slots.
     limit: u64,
     /// The usage, as sorted, non-overlapping spans.
-    taken: Vec<UsageSpan>,
+    usage: Vec<UsageSpan>,
     /// The periods of excess demand, as sorted, non-overlapping spans.
-    wanted: Vec<(u64, u64)>,
+    excess_demand: Vec<(u64, u64)>,
     /// The start time of each urgent request. Empty for other kinds.
-    asked: Vec<u64>,
-    way: BaseLatency,
+    urgent_starts_us: Vec<u64>,
+    base_latency: BaseLatency,
 }
 
 impl LimitUsage {
@@ -119,10 +119,10 @@ impl LimitUsage {
             name: limits.name.clone(),
             kind,
             limit,
-            taken: usage,
-            wanted,
-            asked: Vec::new(),
-            way: base_latency.clone(),
+            usage,
+            excess_demand: wanted,
+            urgent_starts_us: Vec::new(),
+            base_latency: base_latency.clone(),
         }
     }
 
@@ -139,10 +139,10 @@ impl LimitUsage {
             name: limits.name.clone(),
             kind: Kind::Urgent,
             limit: 0,
-            taken: usage,
-            wanted: Vec::new(),
-            asked: outline,
-            way: BaseLatency::default(),
+            usage,
+            excess_demand: Vec::new(),
+            urgent_starts_us: outline,
+            base_latency: BaseLatency::default(),
         })
     }
 
@@ -150,11 +150,11 @@ impl LimitUsage {
     /// `None` if the share cannot be measured.
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
-            let outline = self.asked.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
+            let outline = self.urgent_starts_us.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
             return (outline >= URGENT_REQUESTS_MIN)
                 .then(|| 100.0 * self.served_amount(from_us, to_us) / outline as f64);
         }
-        let clipped = self.wanted.iter().map(|(from, to)| (from_us.max(*from), to_us.min(*to)));
+        let clipped = self.excess_demand.iter().map(|(from, to)| (from_us.max(*from), to_us.min(*to)));
         let spans: Vec<(u64, u64)> = clipped.filter(|(from, to)| from < to).collect();
         let wanted_us: u64 = spans.iter().map(|(from, to)| to - from).sum();
         let counted_us = wanted_us.saturating_sub(off_us);
@@ -162,7 +162,7 @@ impl LimitUsage {
         if counted_us < WINDOW_US_MIN || wanted_us * 10 < (to_us - from_us) * 8 {
             return None;
         }
-        if self.kind == Kind::Slots && !self.way.is_low(from_us, to_us) {
+        if self.kind == Kind::Slots && !self.base_latency.is_low(from_us, to_us) {
             return None;
         }
         let served =
@@ -176,16 +176,16 @@ impl LimitUsage {
         if !matches!(self.kind, Kind::Requests | Kind::Tokens) {
             return 0.0;
         }
-        let first = self.taken.partition_point(|usage| usage.to_us < from_us);
-        let within = self.taken[first..].iter().take_while(|usage| usage.from_us < to_us);
+        let first = self.usage.partition_point(|usage| usage.to_us < from_us);
+        let within = self.usage[first..].iter().take_while(|usage| usage.from_us < to_us);
         let largest = within.map(|usage| usage.units).max().unwrap_or(0);
         100.0 * largest as f64 / (self.limit as f64 * (to_us - from_us) as f64 / 1e6)
     }
 
     /// Returns the amount served between two times, in units or in slot-seconds.
     fn served_amount(&self, from_us: u64, to_us: u64) -> f64 {
-        let first = self.taken.partition_point(|usage| usage.to_us < from_us);
-        let within = self.taken[first..].iter().take_while(|usage| usage.from_us < to_us);
+        let first = self.usage.partition_point(|usage| usage.to_us < from_us);
+        let within = self.usage[first..].iter().take_while(|usage| usage.from_us < to_us);
         let amount = |usage: &UsageSpan| match self.kind {
             Kind::Slots => {
                 let held_us = usage.to_us.min(to_us).saturating_sub(usage.from_us.max(from_us));

@@ -41,7 +41,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             rejected += 1;
             let risen_us = op.invoked_us + u64::from(chat.priority - 1) * AGING_QUANTUM_MS * 1_000 + slack_us;
             let passed = |other: &&super::inversion::ServedRequest| {
-                other.priority > 0 && other.came_us > risen_us && other.admitted_us + slack_us < ended_us
+                other.priority > 0 && other.arrived_us > risen_us && other.admitted_us + slack_us < ended_us
             };
             let passed = served.iter().filter(passed).count();
             if passed > 0 {

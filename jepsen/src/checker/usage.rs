@@ -46,12 +46,12 @@ fn check(history: &RunHistory) -> Vec<Finding> {
             continue;
         }
         acknowledged += 1;
+        let id = &response.request_id;
         match (ok.as_slice(), upstream_call) {
             ([row], Some(upstream_call)) => {
                 let tokens = upstream_call.tokens(PROMPT_TOKENS);
                 // If the upstream reports no usage, the gateway uses its own count, which differs.
                 if upstream_call.has_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
-                    let id = &response.request_id;
                     problems.push(format!(
                         "{id} was charged {} tokens, but the upstream used {tokens}",
                         row.charged_tokens
@@ -59,12 +59,7 @@ fn check(history: &RunHistory) -> Vec<Finding> {
                 }
             }
             (rows, Some(_)) => {
-                problems.push(format!(
-                    "operation {} ({}) has {} usage records with status ok",
-                    op.id,
-                    response.request_id,
-                    rows.len()
-                ));
+                problems.push(format!("operation {} ({id}) has {} usage records with status ok", op.id, rows.len()));
             }
             (_, None) => problems.push(format!("operation {} got a response but never reached the upstream", op.id)),
         }

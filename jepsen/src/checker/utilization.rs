@@ -61,9 +61,9 @@ pub(crate) struct Share {
     window: (u64, u64),
     pub(crate) percent: Option<f64>,
     /// The served percentage after allowing for the cost of the fault and for one more request.
-    judged: Option<f64>,
+    adjusted_percent: Option<f64>,
     /// Whether the utilization guarantee applies to this window.
-    is_promised: bool,
+    is_guaranteed: bool,
 }
 
 #[cfg(test)]
@@ -76,8 +76,8 @@ impl Share {
             limit: String::new(),
             window: (0, 0),
             percent,
-            judged: percent,
-            is_promised: true,
+            adjusted_percent: percent,
+            is_guaranteed: true,
         }
     }
 }
@@ -96,9 +96,10 @@ fn check(history: &RunHistory) -> Vec<Finding> {
 fn check_limit(name: &str, shares: &[Share]) -> Finding {
     // The window after one fault can be the same as the window before the next fault.
     let is_new = |place: usize| shares[..place].iter().all(|other| other.window != shares[place].window);
-    let guaranteed = shares.iter().enumerate().filter(|(place, share)| share.is_promised && is_new(*place));
+    let guaranteed = shares.iter().enumerate().filter(|(place, share)| share.is_guaranteed && is_new(*place));
     let guaranteed = guaranteed.map(|(_, share)| share);
-    let measured: Vec<(&Share, f64)> = guaranteed.clone().filter_map(|share| Some((share, share.judged?))).collect();
+    let measured: Vec<(&Share, f64)> =
+        guaranteed.clone().filter_map(|share| Some((share, share.adjusted_percent?))).collect();
     let unknown = guaranteed.count() - measured.len();
     let Some((_, lowest)) = measured.iter().copied().min_by(|one, other| one.1.total_cmp(&other.1)) else {
         return Finding::new(name, Verdict::Skipped, format!("unknown: none of {unknown} windows could be measured"));
@@ -141,16 +142,16 @@ pub(crate) fn shares(history: &RunHistory) -> Vec<Share> {
                 limit: limit.name.clone(),
                 window: window.unwrap_or_default(),
                 percent: window.and_then(|window| limit.percent(window, 0)),
-                judged: window.and_then(|window| {
+                adjusted_percent: window.and_then(|window| {
                     limit
                         .percent(window, off_us(limit.kind))
                         .map(|percent| percent + limit.largest_request_percent(window))
                 }),
-                is_promised: is_guaranteed,
+                is_guaranteed,
             });
         }
     };
-    let struck: Vec<&Fault> = history.faults.iter().filter(|fault| fault.struck_us.is_some()).collect();
+    let struck: Vec<&Fault> = history.faults.iter().filter(|fault| fault.took_effect_us.is_some()).collect();
     if struck.is_empty() {
         add("none", Phase::Before, window_before(history, None), true);
     }
@@ -193,8 +194,9 @@ fn window_after(history: &RunHistory, fault: &Fault) -> Option<(u64, u64)> {
 /// list its nodes and is included, because it may have had an effect.
 fn other_faults<'a>(history: &'a RunHistory, fault: Option<&'a Fault>) -> impl Iterator<Item = &'a Fault> {
     let is_other = move |other: &&Fault| fault.is_none_or(|fault| !std::ptr::eq(*other, fault));
-    let is_felt =
-        |other: &&Fault| !other.nodes.is_empty() || other.struck_us.is_none() || !has_healthy_majority(history, other);
+    let is_felt = |other: &&Fault| {
+        !other.nodes.is_empty() || other.took_effect_us.is_none() || !has_healthy_majority(history, other)
+    };
     history.faults.iter().filter(is_other).filter(is_felt)
 }
 
@@ -251,7 +253,7 @@ mod tests {
             nemesis: "kill".into(),
             nodes: struck.to_vec(),
             from_us: 20 * S,
-            struck_us: Some(20 * S),
+            took_effect_us: Some(20 * S),
             to_us: Some(22 * S),
             ..Fault::default()
         };

@@ -13,7 +13,7 @@ const POLLS_MAX: u32 = 300;
 #[derive(Debug)]
 pub(crate) struct Clocks {
     path: PathBuf,
-    now: Mutex<ClockSkew>,
+    skew: Mutex<ClockSkew>,
 }
 
 /// The offsets and drift of a node's clocks relative to the real clocks.
@@ -35,7 +35,7 @@ impl Clocks {
         let rate_ppm = if node.is_multiple_of(2) { -450 } else { 450 };
         let ahead_us = i64::try_from(node)? * 1_000_000_000;
         let now = ClockSkew { from_us: clock::boot_us(), ahead_us, rate_ppm, wall_ahead_us: 0 };
-        let clocks = Self { path: data.with_extension("clocks"), now: Mutex::new(now) };
+        let clocks = Self { path: data.with_extension("clocks"), skew: Mutex::new(now) };
         clocks.write(now)?;
         Ok(clocks)
     }
@@ -72,7 +72,7 @@ impl Clocks {
     }
 
     fn change(&self, change: impl FnOnce(&mut ClockSkew) -> anyhow::Result<()>) -> anyhow::Result<ClockSkew> {
-        let mut now = self.now.lock();
+        let mut now = self.skew.lock();
         change(&mut now)?;
         self.write(*now)?;
         Ok(*now)

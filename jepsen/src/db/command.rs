@@ -15,9 +15,9 @@ pub(crate) struct CommandOutput {
     /// The exit code, or `None` if a signal terminated the command.
     pub(crate) code: Option<i32>,
     /// The command's standard output.
-    result: Vec<u8>,
+    stdout: Vec<u8>,
     /// The command's standard error.
-    pub(crate) error: String,
+    pub(crate) stderr: String,
 }
 
 impl CommandOutput {
@@ -26,8 +26,8 @@ impl CommandOutput {
     /// # Errors
     /// Returns an error if the exit code is not 0 or the output is not JSON.
     pub(crate) fn json(&self) -> anyhow::Result<Value> {
-        ensure!(self.code == Some(0), "exit code {:?}: {}", self.code, self.error.trim());
-        Ok(serde_json::from_slice(&self.result)?)
+        ensure!(self.code == Some(0), "exit code {:?}: {}", self.code, self.stderr.trim());
+        Ok(serde_json::from_slice(&self.stdout)?)
     }
 }
 
@@ -40,7 +40,7 @@ impl Db {
     pub(crate) async fn command(&self, at: Option<u64>, words: &[&str]) -> anyhow::Result<CommandOutput> {
         let endpoints: Vec<String> = self.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         let launch = Launch {
-            through: at.map_or_else(Vec::new, |node| self.fabric.command_prefix(node)),
+            wrapper: at.map_or_else(Vec::new, |node| self.fabric.command_prefix(node)),
             program: self.binaries.gateway.clone(),
             args: words.iter().chain(&["--output", "json"]).map(OsString::from).collect(),
             env: vec![
@@ -51,6 +51,6 @@ impl Db {
         };
         let output = launch.output(COMMAND_TIMEOUT).await?;
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ok(CommandOutput { code: output.status.code(), result: output.stdout, error })
+        Ok(CommandOutput { code: output.status.code(), stdout: output.stdout, stderr: error })
     }
 }

@@ -160,7 +160,7 @@ impl Disk {
             let kept = usize::try_from(kept).unwrap_or(0);
             let file = OpenOptions::new().write(true).open(path)?;
             for record in writes[kept..].iter().rev() {
-                file.write_all_at(&record.data, record.place)?;
+                file.write_all_at(&record.data, record.offset)?;
                 file.set_len(record.size)?;
                 lost += 1;
             }
@@ -176,7 +176,7 @@ impl Disk {
 struct Record {
     kind: u8,
     inode: u64,
-    place: u64,
+    offset: u64,
     size: u64,
     data: Vec<u8>,
 }
@@ -192,7 +192,7 @@ fn read(bytes: &[u8]) -> Vec<Record> {
         let inode = number(1);
         let place = number(9);
         let size = number(17);
-        records.push(Record { kind: head[0], inode, place, size, data: data.to_vec() });
+        records.push(Record { kind: head[0], inode, offset: place, size, data: data.to_vec() });
         rest = next;
     }
     records
@@ -209,9 +209,9 @@ fn unsynced_writes(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
         match record.kind {
             b'w' => writes.push((place, record)),
             b'c' => writes.clear(),
-            b's' => drop(started_syncs.insert((life, record.place), place)),
+            b's' => drop(started_syncs.insert((life, record.offset), place)),
             _ => {
-                let from = started_syncs.remove(&(life, record.place)).unwrap_or(0);
+                let from = started_syncs.remove(&(life, record.offset)).unwrap_or(0);
                 writes.retain(|(place, _)| *place > from);
             }
         }

@@ -61,7 +61,7 @@ pub(crate) struct Db {
     /// The links to clients, the provider and the stores.
     pub(crate) external: Arc<ExternalLinks>,
     /// The private addresses of the run.
-    home: AddressBlock,
+    addresses: AddressBlock,
 }
 
 impl Db {
@@ -84,7 +84,7 @@ impl Db {
             nodes.push(Arc::new(Node::new(setup, dir, id, (&addresses, &fabric), &external, pools, shim.as_deref())?));
         }
         let binaries = setup.binaries.clone();
-        let db = Self { binaries, nodes, upstream, postgres, redis, fabric, external, home: addresses };
+        let db = Self { binaries, nodes, upstream, postgres, redis, fabric, external, addresses };
         // Start the nodes concurrently, because the first node of three is not ready until a second node is running.
         let starts: Vec<_> =
             db.nodes.iter().cloned().map(|node| tokio::spawn(async move { node.start().await })).collect();
@@ -160,6 +160,6 @@ impl Db {
         for server in [&self.postgres, &self.redis].into_iter().flatten() {
             server.teardown().await;
         }
-        self.home.release();
+        self.addresses.release();
     }
 }

@@ -57,9 +57,9 @@ pub(crate) struct Node {
     program: parking_lot::Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
     /// Whether a fault has exclusive use of this node.
-    taken: AtomicBool,
+    claimed: AtomicBool,
     /// Whether clients send their requests to other nodes.
-    avoided: AtomicBool,
+    diverted: AtomicBool,
 }
 
 impl Node {
@@ -89,7 +89,7 @@ impl Node {
         let clocks = if setup.with_clocks { Some(Clocks::new(&data, id)?) } else { None };
         env.extend(clocks.as_ref().map(Clocks::env));
         let launch = Launch {
-            through: fabric.command_prefix(id),
+            wrapper: fabric.command_prefix(id),
             program: setup.first_program().to_owned(),
             args: vec!["serve".into(), "--config".into(), file.into()],
             env,
@@ -110,8 +110,8 @@ impl Node {
             member: AtomicU64::new(id),
             program,
             child: Mutex::new(None),
-            taken: AtomicBool::new(false),
-            avoided: AtomicBool::new(false),
+            claimed: AtomicBool::new(false),
+            diverted: AtomicBool::new(false),
         })
     }
 
@@ -191,23 +191,23 @@ impl Node {
 
     /// Claims the node for one fault. Returns `false` if another fault has already claimed the node.
     pub(crate) fn try_claim(&self) -> bool {
-        !self.taken.swap(true, Ordering::AcqRel)
+        !self.claimed.swap(true, Ordering::AcqRel)
     }
 
     /// Releases the claim on the node and lets clients use the node again.
     pub(crate) fn release(&self) {
-        self.avoided.store(false, Ordering::Relaxed);
-        self.taken.store(false, Ordering::Release);
+        self.diverted.store(false, Ordering::Relaxed);
+        self.claimed.store(false, Ordering::Release);
     }
 
     /// Directs clients to other nodes until the node is released, as a load balancer does when a node is not ready.
     pub(crate) fn divert_clients(&self) {
-        self.avoided.store(true, Ordering::Relaxed);
+        self.diverted.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether clients are directed to other nodes.
     pub(crate) fn is_diverted(&self) -> bool {
-        self.avoided.load(Ordering::Relaxed)
+        self.diverted.load(Ordering::Relaxed)
     }
 
     /// Starts the node and waits until it is ready.
@@ -255,7 +255,7 @@ impl Node {
             if let Some(status) = self.exit_status().await? {
                 return Err(EarlyExit { node: self.id, status, log: self.log_tail() }.into());
             }
-            if clock::since(started_us) > READY_TIMEOUT {
+            if clock::elapsed_since(started_us) > READY_TIMEOUT {
                 bail!("node {} was not ready within {READY_TIMEOUT:?}:\n{}", self.id, self.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

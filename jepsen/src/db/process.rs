@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launch {
     /// The command line of an optional wrapper that executes the program.
-    pub(crate) through: Vec<OsString>,
+    pub(crate) wrapper: Vec<OsString>,
     pub(crate) program: PathBuf,
     pub(crate) args: Vec<OsString>,
     pub(crate) env: Vec<(String, String)>,
@@ -56,7 +56,7 @@ impl Launch {
         if let Some(setpriv) = setpriv() {
             words.extend([setpriv.into(), "--pdeathsig".into(), "KILL".into(), "--".into()]);
         }
-        words.extend(self.through.iter().cloned());
+        words.extend(self.wrapper.iter().cloned());
         words.push(self.program.clone().into());
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).args(&self.args);

@@ -187,7 +187,7 @@ impl Server {
         *child = Some(self.launch.spawn()?);
         let started_us = clock::boot_us();
         while TcpStream::connect(self.address).await.is_err() {
-            ensure!(clock::since(started_us) < READY_TIMEOUT, "{} is not listening", self.launch.log.display());
+            ensure!(clock::elapsed_since(started_us) < READY_TIMEOUT, "{} is not listening", self.launch.log.display());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())

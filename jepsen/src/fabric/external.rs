@@ -60,7 +60,7 @@ impl ExternalLinks {
         let open = |port: u16, target: SocketAddr, distance: Distance, terminates_tls: bool| {
             let responses = Direction::new(latency(distance));
             let tls = terminates_tls.then(|| TlsAcceptor::from(certificates.server.clone()));
-            let route = Route { target, there: Arc::default(), back: responses.clone(), tls };
+            let route = Route { target, outbound: Arc::default(), inbound: responses.clone(), tls };
             let is_needed = setup.tls || setup.with_proxies || !distance.is_zero();
             let proxy = is_needed.then(|| Link::open(SocketAddr::new(ip, port), route)).transpose()?;
             anyhow::Ok(ExternalLink { target, responses, proxy })

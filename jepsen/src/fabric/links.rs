@@ -44,7 +44,7 @@ impl Links {
         for (from, to) in pairs() {
             let there = directions[&(from, to)].clone();
             let back = directions[&(to, from)].clone();
-            let route = Route { target: addresses.peer(to), there, back, tls: None };
+            let route = Route { target: addresses.peer(to), outbound: there, inbound: back, tls: None };
             links.insert((from, to), Link::open(addresses.link(from, to), route)?);
         }
         Ok(Self { certificates, directions, links })

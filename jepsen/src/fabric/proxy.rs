@@ -95,8 +95,8 @@ impl Direction {
 pub(super) struct Route {
     pub(super) target: SocketAddr,
     /// The direction from the connecting side to the target.
-    pub(super) there: Arc<Direction>,
-    pub(super) back: Arc<Direction>,
+    pub(super) outbound: Arc<Direction>,
+    pub(super) inbound: Arc<Direction>,
     /// Terminates TLS at the target's end, so that the handshake crosses the delay.
     pub(super) tls: Option<TlsAcceptor>,
 }
@@ -142,7 +142,7 @@ impl Drop for Link {
 }
 
 async fn connect(near: TcpStream, route: Route, seed: u64) {
-    route.there.wait_until_open().await;
+    route.outbound.wait_until_open().await;
     // If the target is down, the incoming connection is closed.
     let Ok(far) = TcpStream::connect(route.target).await else { return };
     // Nagle's algorithm would delay small messages. A failure here only adds latency.
@@ -157,11 +157,11 @@ async fn relay(mut near: TcpStream, far: impl AsyncRead + AsyncWrite, route: &Ro
     let (near_read, near_write) = near.split();
     let (far_read, far_write) = tokio::io::split(far);
     // The kernel completes the TCP handshake with the proxy immediately, so the first response pays for that round trip.
-    let handshake_us = route.there.latency().fixed_us + route.back.latency().fixed_us;
+    let handshake_us = route.outbound.latency().fixed_us + route.inbound.latency().fixed_us;
     tokio::select! {
         biased;
-        () = copy(near_read, far_write, &route.there, 0, Rng::from_seed(seed, "there")) => {}
-        () = copy(far_read, near_write, &route.back, handshake_us, Rng::from_seed(seed, "back")) => {}
+        () = copy(near_read, far_write, &route.outbound, 0, Rng::from_seed(seed, "there")) => {}
+        () = copy(far_read, near_write, &route.inbound, handshake_us, Rng::from_seed(seed, "back")) => {}
     }
 }
 
@@ -227,7 +227,8 @@ mod tests {
 
     async fn connected(there: &Arc<Direction>, back: &Arc<Direction>) -> (Link, TcpStream, TcpStream) {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let route = Route { target: server.local_addr().unwrap(), there: there.clone(), back: back.clone(), tls: None };
+        let route =
+            Route { target: server.local_addr().unwrap(), outbound: there.clone(), inbound: back.clone(), tls: None };
         let link = Link::open("127.0.0.1:0".parse().unwrap(), route).unwrap();
         let near = TcpStream::connect(link.address).await.unwrap();
         let (far, _) = server.accept().await.unwrap();

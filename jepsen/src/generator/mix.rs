@@ -19,7 +19,7 @@ pub(crate) struct Mix {
     /// The range of the pause between requests, in milliseconds.
     pub(crate) pause_ms: (u64, u64),
     /// The client disconnects early from one in this many requests.
-    pub(crate) leaves_one_in: u64,
+    pub(crate) disconnects_one_in: u64,
 }
 
 impl Generator for Mix {
@@ -34,7 +34,7 @@ impl Generator for Mix {
             max_tokens,
             output_tokens,
             stream: rng.one_in(2),
-            leaves_ms: rng.one_in(self.leaves_one_in).then(|| rng.range(5, 200)),
+            leaves_ms: rng.one_in(self.disconnects_one_in).then(|| rng.range(5, 200)),
             fails: false,
         };
         Step { pause: rng.millis(self.pause_ms.0, self.pause_ms.1), not_before: None, call: Call::Chat(chat) }

@@ -15,13 +15,13 @@ pub(crate) struct StickyClient {
     pub(crate) mix: Mix,
     /// The range of the client's one-time startup delay. Starts are staggered because new connections cost a busy
     /// machine more than requests do.
-    pub(crate) comes_ms: Option<(u64, u64)>,
+    pub(crate) start_delay_ms: Option<(u64, u64)>,
 }
 
 impl Generator for StickyClient {
     fn next(&mut self, rng: &mut Rng) -> Step {
         let step = self.mix.next(rng);
-        match self.comes_ms.take() {
+        match self.start_delay_ms.take() {
             Some((low, high)) => Step { pause: rng.millis(low, high), ..step },
             None => step,
         }

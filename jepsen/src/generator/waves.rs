@@ -11,26 +11,30 @@ pub(crate) struct Waves {
     /// The request to send.
     pub(crate) chat: Chat,
     /// The number of requests in each wave.
-    pub(crate) calls: u64,
+    pub(crate) requests_per_wave: u64,
     /// The range of the interval between the starts of consecutive waves, in milliseconds.
     pub(crate) gap_ms: (u64, u64),
     /// This client's delay after the start of each wave.
-    pub(crate) late: Duration,
+    pub(crate) delay: Duration,
     /// The random stream that schedules the waves. Clients with identical streams have the same waves.
-    pub(crate) tide: Rng,
+    pub(crate) schedule_rng: Rng,
     /// The start time of the current wave.
-    pub(crate) at: Duration,
+    pub(crate) wave_start: Duration,
     /// The number of requests sent in the current wave.
-    pub(crate) made: u64,
+    pub(crate) sent: u64,
 }
 
 impl Generator for Waves {
     fn next(&mut self, _: &mut Rng) -> Step {
-        if self.made == self.calls {
-            self.at += self.tide.millis(self.gap_ms.0, self.gap_ms.1);
-            self.made = 0;
+        if self.sent == self.requests_per_wave {
+            self.wave_start += self.schedule_rng.millis(self.gap_ms.0, self.gap_ms.1);
+            self.sent = 0;
         }
-        self.made += 1;
-        Step { pause: Duration::ZERO, not_before: Some(self.at + self.late), call: Call::Chat(self.chat.clone()) }
+        self.sent += 1;
+        Step {
+            pause: Duration::ZERO,
+            not_before: Some(self.wave_start + self.delay),
+            call: Call::Chat(self.chat.clone()),
+        }
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct Limits<'a> {
     pub(crate) concurrent: u64,
     /// Whether demand always exceeds the limits.
     pub(crate) is_contended: bool,
-    counted: RequestSelector<'a>,
+    selector: RequestSelector<'a>,
 }
 
 /// The selector for the requests that count toward a set of limits.
@@ -83,7 +83,7 @@ impl<'a> Limits<'a> {
             requests: Bucket { per_sec: pool.rps, burst: pool.burst_requests },
             concurrent: pool.concurrent,
             is_contended: pool.is_contended,
-            counted: RequestSelector::Pool(pool),
+            selector: RequestSelector::Pool(pool),
         }
     }
 
@@ -94,13 +94,13 @@ impl<'a> Limits<'a> {
             requests: Bucket { per_sec: tenant.rps, burst: tenant.burst_requests },
             concurrent: tenant.concurrent,
             is_contended: tenant.is_contended,
-            counted: RequestSelector::Keys(&tenant.keys),
+            selector: RequestSelector::Keys(&tenant.keys),
         }
     }
 
     /// Returns whether the chat request counts toward these limits.
     pub(crate) fn applies_to(&self, chat: &Chat) -> bool {
-        match self.counted {
+        match self.selector {
             RequestSelector::Pool(pool) => chat.model == pool.name,
             RequestSelector::Keys(keys) => keys.contains(&chat.key),
         }
@@ -116,7 +116,7 @@ impl RunHistory {
 
     /// Returns whether an upstream request that was active during the given time span counts toward the limits.
     pub(crate) fn counts_toward(&self, limits: &Limits<'_>, arrival: &Arrival, (from_us, to_us): (u64, u64)) -> bool {
-        match limits.counted {
+        match limits.selector {
             // A `fail_open` pool has no limits without a majority.
             RequestSelector::Pool(pool) => {
                 arrival.model == pool.name && (pool.mode != FAIL_OPEN || self.is_fault_free(from_us, to_us))

@@ -14,7 +14,7 @@ pub(crate) struct Recovery {
     /// The time at which the new cluster started.
     pub(crate) at_us: u64,
     /// The time before which all acknowledged writes are known to be on the survivor.
-    pub(crate) sure_us: u64,
+    pub(crate) replicated_until_us: u64,
     /// The lost nodes, each with the time at which it started as a member of the new cluster.
     pub(crate) lost: BTreeMap<u64, u64>,
 }
@@ -36,7 +36,7 @@ enum Visibility {
     /// The cluster knows of the event.
     Known,
     /// The event happened just before a recovery, so the cluster may have lost it.
-    Unsure,
+    Uncertain,
     /// The event belongs to another cluster.
     Foreign,
 }
@@ -53,10 +53,10 @@ impl RunHistory {
         let ops = self.ops.iter().filter_map(|op| match part(op.node, op.invoked_us) {
             Visibility::Foreign => None,
             // An operation that started earlier may have ended just before the recovery.
-            Visibility::Known if part(op.node, op.ended_us.unwrap_or(u64::MAX)) != Visibility::Unsure => {
+            Visibility::Known if part(op.node, op.ended_us.unwrap_or(u64::MAX)) != Visibility::Uncertain => {
                 Some(op.clone())
             }
-            Visibility::Known | Visibility::Unsure => Some(with_unknown_outcome(op)),
+            Visibility::Known | Visibility::Uncertain => Some(with_unknown_outcome(op)),
         });
         let arrivals = self.arrivals.iter().filter(|(at_us, arrival)| {
             let node = arrival.op.and_then(|op| self.op(op)).map_or(0, |op| op.node);
@@ -89,8 +89,8 @@ impl RunHistory {
         match node_cluster {
             node_cluster if node_cluster == cluster => Visibility::Known,
             node_cluster if node_cluster > cluster || node_cluster < newest_cluster => Visibility::Foreign,
-            node_cluster if at_us < self.recoveries[node_cluster].sure_us => Visibility::Known,
-            _ => Visibility::Unsure,
+            node_cluster if at_us < self.recoveries[node_cluster].replicated_until_us => Visibility::Known,
+            _ => Visibility::Uncertain,
         }
     }
 }
@@ -122,7 +122,7 @@ mod tests {
             ended_us: Some(ended_us),
             outcome: Outcome::Ok(Value::Set),
         };
-        let recovery = Recovery { at_us: 200, sure_us: 90, lost: [(1, 300), (2, 400)].into() };
+        let recovery = Recovery { at_us: 200, replicated_until_us: 90, lost: [(1, 300), (2, 400)].into() };
         let ops: Vec<Op> = ops.iter().enumerate().map(op).collect();
         let arrival = |op: &Op| (op.invoked_us, Arrival { op: Some(op.id), ..Arrival::default() });
         let arrivals = ops.iter().map(arrival).collect();

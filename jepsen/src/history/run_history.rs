@@ -78,13 +78,13 @@ pub(crate) struct Fault {
     /// The time at which the fault started.
     pub(crate) from_us: u64,
     /// The time at which the fault was observed to take effect.
-    pub(crate) struck_us: Option<u64>,
+    pub(crate) took_effect_us: Option<u64>,
     /// The time at which the fault was repaired.
     pub(crate) to_us: Option<u64>,
     /// The nemesis's notes on its actions and observations.
     pub(crate) notes: Vec<String>,
     /// The violation that the nemesis detected, if any.
-    pub(crate) broken: Option<String>,
+    pub(crate) violation: Option<String>,
 }
 
 /// The state of a quota or budget after the run.
@@ -99,7 +99,7 @@ pub(crate) struct Quota {
     /// The amount that the quota allows.
     pub(crate) limit: u64,
     /// The remaining amount, or `None` if it is too small for one request.
-    pub(crate) left: Option<u64>,
+    pub(crate) remaining: Option<u64>,
 }
 
 /// All the data that checkers can use.
@@ -126,7 +126,7 @@ pub(crate) struct RunHistory {
     /// The machine's longest stall.
     pub(crate) stall_us: u64,
     /// The error of a node that did not come back after the faults, and whether the node exited on its own.
-    pub(crate) unmended: Option<(String, bool)>,
+    pub(crate) restart_failure: Option<(String, bool)>,
     /// The stages of the run with their start times.
     pub(crate) stages: Vec<(u64, String)>,
 }
@@ -173,10 +173,10 @@ impl RunHistory {
                         nemesis: nemesis.clone(),
                         nodes: Vec::new(),
                         from_us: at_us,
-                        struck_us: None,
+                        took_effect_us: None,
                         to_us: None,
                         notes: Vec::new(),
-                        broken: None,
+                        violation: None,
                     });
                     fault.advance(at_us, *phase, nodes, note);
                 }
@@ -186,11 +186,17 @@ impl RunHistory {
                 EventKind::Node(state) => folded.states.push((at_us, state.clone())),
                 EventKind::Quota { key, keys, price, limit, left } => {
                     let keys = if keys.is_empty() { vec![key.clone()] } else { keys.clone() };
-                    folded.quotas.push(Quota { key: key.clone(), keys, price: *price, limit: *limit, left: *left });
+                    folded.quotas.push(Quota {
+                        key: key.clone(),
+                        keys,
+                        price: *price,
+                        limit: *limit,
+                        remaining: *left,
+                    });
                 }
                 EventKind::Recovered { sure_us, lost } => {
                     let lost = lost.iter().map(|&node| (node, u64::MAX)).collect();
-                    folded.recoveries.push(Recovery { at_us, sure_us: *sure_us, lost });
+                    folded.recoveries.push(Recovery { at_us, replicated_until_us: *sure_us, lost });
                 }
                 EventKind::Returned { node, reached_us, ended_us } => {
                     folded.returned.push(ReturnedNode { node: *node, reached_us: *reached_us, ended_us: *ended_us });
@@ -201,7 +207,7 @@ impl RunHistory {
                         *until_us = at_us;
                     }
                 }
-                EventKind::Unmended { error, ended } => folded.unmended = Some((error.clone(), *ended)),
+                EventKind::Unmended { error, ended } => folded.restart_failure = Some((error.clone(), *ended)),
                 EventKind::Stage { name } => folded.stages.push((at_us, name.clone())),
             }
         }
@@ -244,7 +250,7 @@ impl RunHistory {
             let until_us = match fault.nemesis.as_str() {
                 // Nodes that come back after a recovery may also respond to requests before they exit.
                 MEMBER | PROMOTE | RECOVER => fault.to_us,
-                _ => fault.struck_us.map(|at_us| at_us + READ_DELAY_US),
+                _ => fault.took_effect_us.map(|at_us| at_us + READ_DELAY_US),
             };
             let span = fault.from_us.saturating_sub(lag_us)..=until_us.unwrap_or(u64::MAX);
             Some(fault.nodes.iter().map(move |&node| (node, span.clone())))
@@ -314,9 +320,9 @@ impl Fault {
         }
         match phase {
             Phase::Begin => self.from_us = at_us,
-            Phase::Struck => self.struck_us = Some(at_us),
+            Phase::Struck => self.took_effect_us = Some(at_us),
             Phase::End | Phase::Missed => self.to_us = Some(at_us),
-            Phase::Broken => self.broken = Some(note.to_owned()),
+            Phase::Broken => self.violation = Some(note.to_owned()),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The shared log in which all parts of the harness record their actions and observations.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    book: Mutex<RecorderState>,
+    state: Mutex<RecorderState>,
     next_op: AtomicU64,
     next_fault: AtomicU64,
 }
@@ -22,7 +22,7 @@ struct RecorderState {
     file: BufWriter<File>,
     events: Vec<Event>,
     /// The first write error, after which the history is incomplete.
-    broken: Option<std::io::Error>,
+    write_error: Option<std::io::Error>,
 }
 
 impl Recorder {
@@ -32,8 +32,8 @@ impl Recorder {
     /// Returns an error if the file cannot be created.
     pub(crate) fn new(path: &Path) -> anyhow::Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
-        let state = RecorderState { file: BufWriter::new(file), events: Vec::new(), broken: None };
-        Ok(Self { book: Mutex::new(state), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
+        let state = RecorderState { file: BufWriter::new(file), events: Vec::new(), write_error: None };
+        Ok(Self { state: Mutex::new(state), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
     }
 
     /// Records an event at the current time.
@@ -44,12 +44,12 @@ impl Recorder {
     /// Records an event with the given timestamp.
     pub(crate) fn record_at(&self, at_us: u64, kind: EventKind) {
         let event = Event { at_us, what: kind };
-        let mut guard = self.book.lock();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         let line = serde_json::to_vec(&event).map_err(std::io::Error::from);
         let written = line.and_then(|line| state.file.write_all(&line).and_then(|()| state.file.write_all(b"\n")));
         if let Err(error) = written {
-            state.broken.get_or_insert(error);
+            state.write_error.get_or_insert(error);
         }
         state.events.push(event);
     }
@@ -97,9 +97,9 @@ impl Recorder {
     /// # Errors
     /// Returns an error if an event could not be written.
     pub(crate) fn finish(&self) -> anyhow::Result<RunHistory> {
-        let mut state = self.book.lock();
+        let mut state = self.state.lock();
         state.file.flush().context("the history cannot be written")?;
-        if let Some(error) = state.broken.take() {
+        if let Some(error) = state.write_error.take() {
             return Err(error).context("the history cannot be written");
         }
         Ok(RunHistory::from_events(&state.events))

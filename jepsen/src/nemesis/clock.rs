@@ -14,10 +14,10 @@ const HOUR_US: i64 = 3_600_000_000;
 /// The nemesis that makes a node's boot clock run faster or slower.
 pub(super) const RATE: Nemesis = Nemesis {
     name: "clock-rate",
-    about: "the boot clock of a node runs up to 450 ppm faster or slower than before",
-    cannot: needs_test_build,
+    description: "the boot clock of a node runs up to 450 ppm faster or slower than before",
+    skip_reason: needs_test_build,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             let rate_ppm = i64::try_from(rng.range(0, 900))? - 450;
@@ -32,10 +32,10 @@ pub(super) const RATE: Nemesis = Nemesis {
 /// The nemesis that steps a node's wall clock.
 pub(super) const STEP: Nemesis = Nemesis {
     name: "clock-step",
-    about: "the wall clock of a node jumps by up to 40 hours in either direction, and is reset within 10 s",
-    cannot: needs_test_build,
+    description: "the wall clock of a node jumps by up to 40 hours in either direction, and is reset within 10 s",
+    skip_reason: needs_test_build,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             let hours = i64::try_from(rng.range(0, 80))? - 40;

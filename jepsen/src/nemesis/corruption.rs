@@ -18,12 +18,12 @@ const EXIT_START_FAILED: i32 = 2;
 /// The nemesis that starts a node without its data directory.
 pub(super) const LOST_DISK: Nemesis = Nemesis {
     name: "lost-disk",
-    about: "a member starts with an empty disk, must fail to start, and gets its disk back",
-    cannot: |properties| {
+    description: "a member starts with an empty disk, must fail to start, and gets its disk back",
+    skip_reason: |properties| {
         (properties.nodes < 3).then(|| "a single node with an empty disk creates a new cluster".to_owned())
     },
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -51,10 +51,10 @@ pub(super) const LOST_DISK: Nemesis = Nemesis {
 /// The nemesis that leaves a partial record at the end of the newest usage journal file.
 pub(super) const TORN_TAIL: Nemesis = Nemesis {
     name: "torn-tail",
-    about: "kill -9, then a partial record is appended to the usage journal",
-    cannot: never_skip,
+    description: "kill -9, then a partial record is appended to the usage journal",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -73,10 +73,10 @@ pub(super) const TORN_TAIL: Nemesis = Nemesis {
 /// The nemesis that flips a bit in the Raft log.
 pub(super) const LOG_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-log",
-    about: "kill -9, then a bit in the log is flipped; the node must fail to start if it needs that data",
-    cannot: never_skip,
+    description: "kill -9, then a bit in the log is flipped; the node must fail to start if it needs that data",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -89,10 +89,10 @@ pub(super) const LOG_BIT_FLIP: Nemesis = Nemesis {
 /// The nemesis that flips a bit in the newest snapshot.
 pub(super) const SNAPSHOT_BIT_FLIP: Nemesis = Nemesis {
     name: "bit-of-snapshot",
-    about: "kill -9, then a bit in the snapshot is flipped; the node must fail to start if it needs that data",
-    cannot: never_skip,
+    description: "kill -9, then a bit in the snapshot is flipped; the node must fail to start if it needs that data",
+    skip_reason: never_skip,
     needs: Requirement::Snapshots,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;

@@ -12,10 +12,10 @@ const DURATION_MS: (u64, u64) = (1_000, 5_000);
 /// The nemesis that cuts a machine's power, so that unsynced writes are lost.
 pub(super) const POWER_LOSS: Nemesis = Nemesis {
     name: POWER_LOSS_NAME,
-    about: "kill -9, unsynced writes are discarded, and the machine reboots",
-    cannot: |_| unsupported_reason(),
+    description: "kill -9, unsynced writes are discarded, and the machine reboots",
+    skip_reason: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -30,10 +30,10 @@ pub(super) const POWER_LOSS: Nemesis = Nemesis {
 /// The nemesis that makes syncs slow.
 pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     name: "slow-sync",
-    about: "each fsync of a node takes 20 to 500 ms more, for 1 to 5 s",
-    cannot: |_| unsupported_reason(),
+    description: "each fsync of a node takes 20 to 500 ms more, for 1 to 5 s",
+    skip_reason: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let more_ms = u32::try_from(rng.range(20, 500)).unwrap_or(500);
             inject_fault(injection, rng, DiskFault::SlowSync(more_ms), false).await
@@ -44,19 +44,19 @@ pub(super) const SLOW_SYNC: Nemesis = Nemesis {
 /// The nemesis that makes syncs fail.
 pub(super) const SYNC_FAILS: Nemesis = Nemesis {
     name: "sync-fails",
-    about: "fsync fails with EIO; the node is killed and restarted once the disk is repaired",
-    cannot: |_| unsupported_reason(),
+    description: "fsync fails with EIO; the node is killed and restarted once the disk is repaired",
+    skip_reason: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |injection, rng| inject_fault(injection, rng, DiskFault::SyncFails, true),
+    inject: |injection, rng| inject_fault(injection, rng, DiskFault::SyncFails, true),
 };
 
 /// The nemesis that simulates a full disk.
 pub(super) const FULL: Nemesis = Nemesis {
     name: "disk-full",
-    about: "writes fail with ENOSPC; the node is killed and restarted once there is free space",
-    cannot: |_| unsupported_reason(),
+    description: "writes fail with ENOSPC; the node is killed and restarted once there is free space",
+    skip_reason: |_| unsupported_reason(),
     needs: Requirement::Disk,
-    strike: |injection, rng| inject_fault(injection, rng, DiskFault::Full, true),
+    inject: |injection, rng| inject_fault(injection, rng, DiskFault::Full, true),
 };
 
 fn inject_fault<'a>(

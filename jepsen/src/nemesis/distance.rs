@@ -10,12 +10,12 @@ const DURATION_MS: (u64, u64) = (4_000, 7_000);
 /// Every link becomes a long-distance link.
 pub(super) const DISTANCE: Nemesis = Nemesis {
     name: history::DISTANCE,
-    about: "round trips with jitter of up to 150 ms between nodes, 400 ms to the provider, 100 ms to clients and stores",
-    cannot: never_skip,
+    description: "round trips with jitter of up to 150 ms between nodes, 400 ms to the provider, 100 ms to clients and stores",
+    skip_reason: never_skip,
     needs: Requirement::Proxies,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let db = &injection.scene.db;
+            let db = &injection.env.db;
             let has_peers = db.nodes.len() > 1 && Fabric::delay_skip_reason().is_none();
             let distances = Distances {
                 nodes: draw(rng, if has_peers { 150 } else { 0 }),

@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The nemesis that kills a running node and restarts it after a delay.
 pub(super) const KILL: Nemesis = Nemesis {
     name: "kill",
-    about: "kill -9 of a node, restarted up to 3 s later",
-    cannot: never_skip,
+    description: "kill -9 of a node, restarted up to 3 s later",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             kill(injection, rng, &victim).await
@@ -26,13 +26,13 @@ pub(super) const KILL: Nemesis = Nemesis {
 /// The nemesis that kills the leader and restarts it after a delay.
 pub(super) const KILL_LEADER: Nemesis = Nemesis {
     name: "kill-leader",
-    about: "kill -9 of the leader, restarted up to 3 s later",
-    cannot: |properties| (properties.nodes < 3).then(|| "no other node can become the leader".to_owned()),
+    description: "kill -9 of the leader, restarted up to 3 s later",
+    skip_reason: |properties| (properties.nodes < 3).then(|| "no other node can become the leader".to_owned()),
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let leader = injection.scene.db.leader().await.context("no leader is known")?;
-            let victim = injection.claim_node(injection.scene.db.node(leader)?)?;
+            let leader = injection.env.db.leader().await.context("no leader is known")?;
+            let victim = injection.claim_node(injection.env.db.node(leader)?)?;
             kill(injection, rng, &victim).await
         })
     },
@@ -49,10 +49,10 @@ async fn kill(injection: &Injection<'_>, rng: &mut Rng, victim: &Victim) -> anyh
 /// The nemesis that kills a node several times while it opens its data.
 pub(super) const KILL_OPENING: Nemesis = Nemesis {
     name: "kill-opening",
-    about: "kill -9, then again two to five times while the node opens its log, at random moments",
-    cannot: never_skip,
+    description: "kill -9, then again two to five times while the node opens its log, at random moments",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -72,10 +72,10 @@ pub(super) const KILL_OPENING: Nemesis = Nemesis {
 /// while it catches up.
 pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     name: "kill-behind",
-    about: "a node stays down until it needs a snapshot, then gets kill -9 while it catches up",
-    cannot: |properties| (properties.nodes < 3).then(|| "a single node never receives a snapshot".to_owned()),
+    description: "a node stays down until it needs a snapshot, then gets kill -9 while it catches up",
+    skip_reason: |properties| (properties.nodes < 3).then(|| "a single node never receives a snapshot".to_owned()),
     needs: Requirement::Snapshots,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -103,10 +103,10 @@ pub(super) const KILL_BEHIND: Nemesis = Nemesis {
 /// The nemesis that makes a node take a snapshot and purge its log every few entries.
 pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
     name: "snapshot-storm",
-    about: "a node is killed, and takes a snapshot every 10 entries for 4 to 8 s; then it is killed again",
-    cannot: never_skip,
+    description: "a node is killed, and takes a snapshot every 10 entries for 4 to 8 s; then it is killed again",
+    skip_reason: never_skip,
     needs: Requirement::Snapshots,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;

@@ -18,14 +18,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The nemesis that transfers leadership to another node.
 pub(super) const TRANSFER: Nemesis = Nemesis {
     name: "transfer",
-    about: "leadership is transferred to another voter",
-    cannot: needs_three_nodes,
+    description: "leadership is transferred to another voter",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
-            let old = injection.scene.db.leader().await.context("no leader is known")?;
+            let old = injection.env.db.leader().await.context("no leader is known")?;
             send_admin(injection, old, Method::POST, "/cluster/leader", Some(&json!({}))).await?;
-            let new = injection.scene.db.leader().await.context("no leader is known")?;
+            let new = injection.env.db.leader().await.context("no leader is known")?;
             ensure!(new != old, "node {old} is still the leader");
             injection.record_effect(&[old, new], format!("node {new} replaced node {old} as the leader"));
             Ok(())
@@ -36,10 +36,10 @@ pub(super) const TRANSFER: Nemesis = Nemesis {
 /// The nemesis that permanently removes a member and adds a new member in its place.
 pub(super) const MEMBER: Nemesis = Nemesis {
     name: MEMBER_NAME,
-    about: "a member is removed, shuts down gracefully, and rejoins with a new ID and an empty disk",
-    cannot: needs_three_nodes,
+    description: "a member is removed, shuts down gracefully, and rejoins with a new ID and an empty disk",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             remove_member(injection, &victim).await?;
@@ -58,10 +58,10 @@ pub(super) const MEMBER: Nemesis = Nemesis {
 /// The nemesis that permanently destroys a node's disk and replaces the node.
 pub(super) const REPLACE: Nemesis = Nemesis {
     name: REPLACE_NAME,
-    about: "a node's disk is lost permanently; the node is replaced by one with a new ID and an empty disk",
-    cannot: needs_three_nodes,
+    description: "a node's disk is lost permanently; the node is replaced by one with a new ID and an empty disk",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.kill().await?;
@@ -93,8 +93,8 @@ pub(super) async fn add_voter(injection: &Injection<'_>, node: &Node) -> anyhow:
 
 /// Starts a node as a new learner. The node gets a new member ID, because IDs are never reused.
 pub(super) async fn add_learner(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
-    let id = node.member() + injection.scene.db.nodes.len() as u64;
-    injection.scene.db.fabric.issue_certificate(id)?;
+    let id = node.member() + injection.env.db.nodes.len() as u64;
+    injection.env.db.fabric.issue_certificate(id)?;
     node.become_member(id)?;
     node.spawn().await?;
     let member = json!({"id": id, "addr": node.peer().to_string()});
@@ -119,8 +119,8 @@ async fn send_admin(
     path: &str,
     body: Option<&Value>,
 ) -> anyhow::Result<()> {
-    let node = injection.scene.db.node(node)?;
-    let (status, reply) = injection.scene.db.admin().request(node, method, path, body).await?;
+    let node = injection.env.db.node(node)?;
+    let (status, reply) = injection.env.db.admin().request(node, method, path, body).await?;
     ensure!(status == 200, "{path}: {status} {reply}");
     Ok(())
 }
@@ -135,7 +135,7 @@ pub(super) async fn send_with_retry(
 ) -> anyhow::Result<()> {
     let mut last = Ok(());
     for _ in 0..ATTEMPTS_MAX {
-        for node in 1..=injection.scene.db.nodes.len() as u64 {
+        for node in 1..=injection.env.db.nodes.len() as u64 {
             last = send_admin(injection, node, method.clone(), path, body).await;
             if last.is_ok() {
                 return Ok(());

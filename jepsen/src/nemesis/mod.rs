@@ -47,13 +47,13 @@ pub(crate) struct Nemesis {
     /// The name of the nemesis on the command line.
     pub(crate) name: &'static str,
     /// A description of the nemesis.
-    pub(crate) about: &'static str,
+    pub(crate) description: &'static str,
     /// The function that returns the reason why the nemesis cannot run in this environment, if any.
-    pub(crate) cannot: fn(&RunProperties) -> Option<String>,
+    pub(crate) skip_reason: fn(&RunProperties) -> Option<String>,
     /// The resource that the nemesis needs in addition to the nodes and the upstream.
     pub(crate) needs: Requirement,
     /// The function that injects the fault once and repairs it.
-    pub(crate) strike: for<'a> fn(&'a Injection<'a>, &'a mut Rng) -> FaultFuture<'a>,
+    pub(crate) inject: for<'a> fn(&'a Injection<'a>, &'a mut Rng) -> FaultFuture<'a>,
 }
 
 /// The properties of a run that determine which nemeses can run and how they are scheduled.
@@ -151,22 +151,22 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
 /// The context of one fault injection, including the fault's ID in the history.
 pub(crate) struct Injection<'a> {
     /// The environment in which the nemesis operates.
-    pub(crate) scene: &'a NemesisEnv,
+    pub(crate) env: &'a NemesisEnv,
     name: &'static str,
     fault: u64,
-    has_struck: AtomicBool,
+    took_effect: AtomicBool,
 }
 
 impl Injection<'_> {
     /// Records that the fault was observed to take effect on the given nodes.
     pub(crate) fn record_effect(&self, nodes: &[u64], note: impl Into<String>) {
-        self.has_struck.store(true, Ordering::Relaxed);
-        self.scene.recorder.phase(self.fault, self.name, Phase::Struck, nodes, note);
+        self.took_effect.store(true, Ordering::Relaxed);
+        self.env.recorder.phase(self.fault, self.name, Phase::Struck, nodes, note);
     }
 
     /// Records that the nemesis detected a violation.
     pub(crate) fn record_violation(&self, note: impl Into<String>) {
-        self.scene.recorder.phase(self.fault, self.name, Phase::Broken, &[], note);
+        self.env.recorder.phase(self.fault, self.name, Phase::Broken, &[], note);
     }
 
     /// Claims a random node that no other fault is using. The claim lasts until the result is dropped.
@@ -182,7 +182,7 @@ impl Injection<'_> {
     /// # Errors
     /// Returns an error if every other node is already claimed.
     pub(crate) fn claim_victim_except(&self, rng: &mut Rng, not: Option<u64>) -> anyhow::Result<Victim> {
-        let mut nodes = self.scene.db.nodes.clone();
+        let mut nodes = self.env.db.nodes.clone();
         nodes.retain(|node| Some(node.id) != not);
         rng.shuffle(&mut nodes);
         let free = nodes.into_iter().find(|node| node.try_claim());

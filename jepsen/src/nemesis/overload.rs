@@ -22,10 +22,10 @@ const MESSAGES: usize = 801;
 
 pub(super) const OVERLOAD: Nemesis = Nemesis {
     name: "overload",
-    about: "a lowest-priority key floods a node with token counting requests until it has been shed for 4 s",
-    cannot: never_skip,
+    description: "a lowest-priority key floods a node with token counting requests until it has been shed for 4 s",
+    skip_reason: never_skip,
     needs: Requirement::Pool,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             flood(injection, victim.id, format!("http://{}/v1/messages/count_tokens", victim.http)).await
@@ -39,7 +39,7 @@ async fn flood(injection: &Injection<'_>, node: u64, url: String) -> anyhow::Res
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
     let fields = json!({"name": format!("flood-{}", injection.fault), "priority": 9});
-    let key = injection.scene.db.admin().create_key(&fields).await?.key;
+    let key = injection.env.db.admin().create_key(&fields).await?.key;
     let roles = ["user", "assistant"].into_iter().cycle().take(MESSAGES);
     let messages: Vec<Value> = roles.map(|role| json!({"role": role, "content": "hi"})).collect();
     let request =

@@ -12,11 +12,11 @@ const DURATION_MS: (u64, u64) = (500, 8_000);
 /// The nemesis that cuts a random node off from all others, in both directions.
 pub(super) const ISOLATE: Nemesis = Nemesis {
     name: "isolate",
-    about: "a random node is cut off from all others, both ways",
-    cannot: needs_three_nodes,
+    description: "a random node is cut off from all others, both ways",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
-        let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+    inject: |injection, rng| {
+        let victim = rng.pick(&injection.env.db.ids()).copied().unwrap_or(1);
         split(injection, rng, vec![victim], true)
     },
 };
@@ -24,12 +24,12 @@ pub(super) const ISOLATE: Nemesis = Nemesis {
 /// The nemesis that cuts the leader off from all other nodes, in both directions.
 pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
     name: "isolate-leader",
-    about: "the leader is cut off from all others, both ways",
-    cannot: needs_three_nodes,
+    description: "the leader is cut off from all others, both ways",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let leader = injection.scene.db.leader().await.context("no leader is known")?;
+            let leader = injection.env.db.leader().await.context("no leader is known")?;
             split(injection, rng, vec![leader], true).await
         })
     },
@@ -38,11 +38,11 @@ pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
 /// The nemesis that randomly splits the cluster into a majority and a minority.
 pub(super) const HALVES: Nemesis = Nemesis {
     name: "halves",
-    about: "the cluster splits into a majority and a minority",
-    cannot: needs_three_nodes,
+    description: "the cluster splits into a majority and a minority",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
-        let mut nodes = injection.scene.db.ids();
+    inject: |injection, rng| {
+        let mut nodes = injection.env.db.ids();
         rng.shuffle(&mut nodes);
         nodes.truncate(nodes.len() / 2);
         split(injection, rng, nodes, true)
@@ -52,11 +52,11 @@ pub(super) const HALVES: Nemesis = Nemesis {
 /// The nemesis that drops one node's outgoing traffic but still delivers its incoming traffic.
 pub(super) const ONE_WAY: Nemesis = Nemesis {
     name: "one-way",
-    about: "one node's outgoing traffic is dropped, but its incoming traffic is delivered",
-    cannot: needs_three_nodes,
+    description: "one node's outgoing traffic is dropped, but its incoming traffic is delivered",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
-        let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+    inject: |injection, rng| {
+        let victim = rng.pick(&injection.env.db.ids()).copied().unwrap_or(1);
         split(injection, rng, vec![victim], false)
     },
 };
@@ -64,17 +64,17 @@ pub(super) const ONE_WAY: Nemesis = Nemesis {
 /// The nemesis that connects each node only to its neighbors in a ring, so that no two nodes see the same majority.
 pub(super) const RING: Nemesis = Nemesis {
     name: "majority-ring",
-    about: "each of five nodes can reach only its two neighbors",
-    cannot: |properties| (properties.nodes < 5).then(|| "needs five nodes".to_owned()),
+    description: "each of five nodes can reach only its two neighbors",
+    skip_reason: |properties| (properties.nodes < 5).then(|| "needs five nodes".to_owned()),
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let nodes = injection.scene.db.ids();
+            let nodes = injection.env.db.ids();
             let count = nodes.len() as u64;
             for one in &nodes {
                 let far = |other: &u64| ![0, 1, count - 1].contains(&((other + count - one) % count));
                 let far: Vec<u64> = nodes.iter().copied().filter(far).collect();
-                injection.scene.db.fabric.cut(&[*one], &far)?;
+                injection.env.db.fabric.cut(&[*one], &far)?;
             }
             hold(injection, rng, &nodes, "ring").await
         })
@@ -84,17 +84,17 @@ pub(super) const RING: Nemesis = Nemesis {
 /// The nemesis that splits the cluster into two halves, with one node that stays connected to both.
 pub(super) const BRIDGE: Nemesis = Nemesis {
     name: "bridge",
-    about: "two halves that see each other only through one node",
-    cannot: needs_three_nodes,
+    description: "two halves that see each other only through one node",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let mut nodes = injection.scene.db.ids();
+            let mut nodes = injection.env.db.ids();
             rng.shuffle(&mut nodes);
             let (bridge, rest) = nodes.split_first().context("no node")?;
             let (one, other) = rest.split_at(rest.len() / 2);
-            injection.scene.db.fabric.cut(one, other)?;
-            injection.scene.db.fabric.cut(other, one)?;
+            injection.env.db.fabric.cut(one, other)?;
+            injection.env.db.fabric.cut(other, one)?;
             hold(injection, rng, rest, &format!("{one:?} <- {bridge} -> {other:?}")).await
         })
     },
@@ -103,14 +103,14 @@ pub(super) const BRIDGE: Nemesis = Nemesis {
 /// The nemesis that delays all traffic between a node and its peers.
 pub(super) const SLOW_LINK: Nemesis = Nemesis {
     name: "slow-link",
-    about: "traffic between a node and its peers is delayed by 10 to 150 ms in each direction",
-    cannot: |properties| needs_three_nodes(properties).or_else(Fabric::delay_skip_reason),
+    description: "traffic between a node and its peers is delayed by 10 to 150 ms in each direction",
+    skip_reason: |properties| needs_three_nodes(properties).or_else(Fabric::delay_skip_reason),
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let victim = rng.pick(&injection.scene.db.ids()).copied().unwrap_or(1);
+            let victim = rng.pick(&injection.env.db.ids()).copied().unwrap_or(1);
             let ms = rng.range(10, 150);
-            injection.scene.db.fabric.add_delay(victim, ms).await?;
+            injection.env.db.fabric.add_delay(victim, ms).await?;
             hold(injection, rng, &[victim], &format!("delayed by {ms} ms")).await
         })
     },
@@ -122,8 +122,8 @@ fn needs_three_nodes(properties: &RunProperties) -> Option<String> {
 
 fn split<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, part: Vec<u64>, both_ways: bool) -> FaultFuture<'a> {
     Box::pin(async move {
-        let fabric = &injection.scene.db.fabric;
-        let rest: Vec<u64> = injection.scene.db.ids().into_iter().filter(|node| !part.contains(node)).collect();
+        let fabric = &injection.env.db.fabric;
+        let rest: Vec<u64> = injection.env.db.ids().into_iter().filter(|node| !part.contains(node)).collect();
         fabric.cut(&part, &rest)?;
         if both_ways {
             fabric.cut(&rest, &part)?;
@@ -134,7 +134,7 @@ fn split<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, part: Vec<u64>, bot
 }
 
 async fn hold(injection: &Injection<'_>, rng: &mut Rng, nodes: &[u64], note: &str) -> anyhow::Result<()> {
-    let fabric = &injection.scene.db.fabric;
+    let fabric = &injection.env.db.fabric;
     let before = fabric.affected_count()?;
     tokio::time::sleep(rng.millis(DURATION_MS.0, DURATION_MS.1)).await;
     let held_back = fabric.affected_count()?.saturating_sub(before);

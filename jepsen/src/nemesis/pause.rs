@@ -12,19 +12,19 @@ const POLLS_MAX: u32 = 100;
 /// The nemesis that pauses a node for less than its lease.
 pub(super) const SHORT: Nemesis = Nemesis {
     name: "pause-short",
-    about: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
-    cannot: never_skip,
+    description: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| pause(injection, rng, (100, 2_000)),
+    inject: |injection, rng| pause(injection, rng, (100, 2_000)),
 };
 
 /// The nemesis that pauses a node for longer than its lease.
 pub(super) const LONG: Nemesis = Nemesis {
     name: "pause-long",
-    about: "SIGSTOP of a node for 3 to 6 s, longer than its lease",
-    cannot: never_skip,
+    description: "SIGSTOP of a node for 3 to 6 s, longer than its lease",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| pause(injection, rng, (3_000, 6_000)),
+    inject: |injection, rng| pause(injection, rng, (3_000, 6_000)),
 };
 
 fn pause<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, (low_ms, high_ms): (u64, u64)) -> FaultFuture<'a> {

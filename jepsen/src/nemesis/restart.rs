@@ -16,13 +16,13 @@ const DOWN_MS: (u64, u64) = (0, 300);
 /// The nemesis that kills and immediately restarts the leader.
 pub(super) const LEADER: Nemesis = Nemesis {
     name: "restart-leader",
-    about: "kill -9 of the leader, restarted within 0.3 s",
-    cannot: never_skip,
+    description: "kill -9 of the leader, restarted within 0.3 s",
+    skip_reason: never_skip,
     needs: Requirement::LongLog,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let leader = injection.scene.db.leader().await.context("no leader is known")?;
-            let victim = injection.claim_node(injection.scene.db.node(leader)?)?;
+            let leader = injection.env.db.leader().await.context("no leader is known")?;
+            let victim = injection.claim_node(injection.env.db.node(leader)?)?;
             restart(injection, rng, &[victim], Signal::KILL).await
         })
     },
@@ -31,10 +31,10 @@ pub(super) const LEADER: Nemesis = Nemesis {
 /// The nemesis that kills and immediately restarts all nodes.
 pub(super) const ALL: Nemesis = Nemesis {
     name: "restart-all",
-    about: "kill -9 of all nodes at once, restarted within 0.3 s",
-    cannot: never_skip,
+    description: "kill -9 of all nodes at once, restarted within 0.3 s",
+    skip_reason: never_skip,
     needs: Requirement::LongLog,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victims = claim_all_nodes(injection)?;
             restart(injection, rng, &victims, Signal::KILL).await
@@ -45,10 +45,10 @@ pub(super) const ALL: Nemesis = Nemesis {
 /// The nemesis that gracefully stops and immediately restarts all nodes.
 pub(super) const TERM_ALL: Nemesis = Nemesis {
     name: "term-all",
-    about: "SIGTERM to all nodes at once, restarted within 0.3 s of the last exit",
-    cannot: never_skip,
+    description: "SIGTERM to all nodes at once, restarted within 0.3 s of the last exit",
+    skip_reason: never_skip,
     needs: Requirement::LongLog,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victims = claim_all_nodes(injection)?;
             restart(injection, rng, &victims, Signal::TERM).await
@@ -57,7 +57,7 @@ pub(super) const TERM_ALL: Nemesis = Nemesis {
 };
 
 fn claim_all_nodes(injection: &Injection<'_>) -> anyhow::Result<Vec<Victim>> {
-    injection.scene.db.nodes.iter().map(|node| injection.claim_node(node)).collect()
+    injection.env.db.nodes.iter().map(|node| injection.claim_node(node)).collect()
 }
 
 async fn restart(injection: &Injection<'_>, rng: &mut Rng, victims: &[Victim], signal: Signal) -> anyhow::Result<()> {

@@ -30,7 +30,7 @@ const LONG_CYCLE: Duration = Duration::from_secs(20);
 #[derive(Clone)]
 pub(crate) struct Lane {
     nemeses: Vec<&'static Nemesis>,
-    chance: Rng,
+    rng: Rng,
     /// Whether the run has time for long pauses in every other round.
     is_measured: bool,
 }
@@ -78,7 +78,7 @@ pub(crate) fn lanes(
     for (number, nemeses) in named.iter().enumerate() {
         let mut able = Vec::new();
         for nemesis in nemeses {
-            match (nemesis.cannot)(properties) {
+            match (nemesis.skip_reason)(properties) {
                 Some(reason) => skipped.push((nemesis.name.to_owned(), reason)),
                 None => able.push(*nemesis),
             }
@@ -86,7 +86,7 @@ pub(crate) fn lanes(
         if !able.is_empty() {
             let turns = u32::try_from(able.len()).unwrap_or(u32::MAX);
             let is_measured = properties.measured.is_some_and(|time| time >= LONG_CYCLE.saturating_mul(turns));
-            lanes.push(Lane { nemeses: able, chance: Rng::from_seed(seed, &format!("lane {number}")), is_measured });
+            lanes.push(Lane { nemeses: able, rng: Rng::from_seed(seed, &format!("lane {number}")), is_measured });
         }
     }
     (lanes, skipped)
@@ -119,7 +119,7 @@ impl Lane {
 
     fn round(&mut self) -> Vec<&'static Nemesis> {
         let mut round = self.nemeses.clone();
-        self.chance.shuffle(&mut round);
+        self.rng.shuffle(&mut round);
         round
     }
 
@@ -133,13 +133,13 @@ impl Lane {
     ) -> bool {
         let fault = env.recorder.next_fault_id();
         env.recorder.phase(fault, nemesis.name, Phase::Begin, &[], "");
-        let injection = Injection { scene: env, name: nemesis.name, fault, has_struck: AtomicBool::new(false) };
-        match (nemesis.strike)(&injection, &mut self.chance).await {
+        let injection = Injection { env, name: nemesis.name, fault, took_effect: AtomicBool::new(false) };
+        match (nemesis.inject)(&injection, &mut self.rng).await {
             Ok(()) => env.recorder.phase(fault, nemesis.name, Phase::End, &[], ""),
             Err(error) => env.recorder.phase(fault, nemesis.name, Phase::Missed, &[], format!("{error:#}")),
         }
-        let took_effect = injection.has_struck.into_inner();
-        tokio::time::sleep_until(until.min(Instant::now() + self.chance.millis(rest_ms.0, rest_ms.1))).await;
+        let took_effect = injection.took_effect.into_inner();
+        tokio::time::sleep_until(until.min(Instant::now() + self.rng.millis(rest_ms.0, rest_ms.1))).await;
         took_effect
     }
 }

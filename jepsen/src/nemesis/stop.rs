@@ -11,10 +11,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The nemesis that gracefully stops and restarts a node.
 pub(super) const TERM: Nemesis = Nemesis {
     name: "term",
-    about: "SIGTERM: a node drains, exits with 0, and restarts",
-    cannot: never_skip,
+    description: "SIGTERM: a node drains, exits with 0, and restarts",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             victim.signal(Signal::TERM).await?;

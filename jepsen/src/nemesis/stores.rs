@@ -12,30 +12,30 @@ const OUTAGE_MS: (u64, u64) = (500, 5_000);
 /// The nemesis that crashes and restarts PostgreSQL.
 pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
     name: "postgres-kill",
-    about: "PostgreSQL crashes and restarts up to 5 s later",
-    cannot: |_| postgres_skip_reason(),
+    description: "PostgreSQL crashes and restarts up to 5 s later",
+    skip_reason: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |injection, rng| kill(injection, rng, injection.scene.db.postgres.as_ref()),
+    inject: |injection, rng| kill(injection, rng, injection.env.db.postgres.as_ref()),
 };
 
 /// The nemesis that pauses PostgreSQL.
 pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
     name: "postgres-pause",
-    about: "SIGSTOP of PostgreSQL for up to 5 s",
-    cannot: |_| postgres_skip_reason(),
+    description: "SIGSTOP of PostgreSQL for up to 5 s",
+    skip_reason: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |injection, rng| pause(injection, rng, injection.scene.db.postgres.as_ref()),
+    inject: |injection, rng| pause(injection, rng, injection.env.db.postgres.as_ref()),
 };
 
 /// The nemesis that temporarily replaces the PostgreSQL database with an empty one.
 pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
     name: "postgres-empty",
-    about: "PostgreSQL crashes, restarts empty, and gets its data back up to 5 s later",
-    cannot: |_| postgres_skip_reason(),
+    description: "PostgreSQL crashes, restarts empty, and gets its data back up to 5 s later",
+    skip_reason: |_| postgres_skip_reason(),
     needs: Requirement::Postgres,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let server = injection.scene.db.postgres.as_ref().context("the server is not part of this run")?;
+            let server = injection.env.db.postgres.as_ref().context("the server is not part of this run")?;
             server.kill().await?;
             server.set_empty(true)?;
             server.start().await?;
@@ -52,19 +52,19 @@ pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
 /// The nemesis that kills Redis and restarts it empty.
 pub(super) const REDIS_KILL: Nemesis = Nemesis {
     name: "redis-kill",
-    about: "Redis is killed and restarts empty up to 5 s later",
-    cannot: |_| redis_skip_reason(),
+    description: "Redis is killed and restarts empty up to 5 s later",
+    skip_reason: |_| redis_skip_reason(),
     needs: Requirement::Redis,
-    strike: |injection, rng| kill(injection, rng, injection.scene.db.redis.as_ref()),
+    inject: |injection, rng| kill(injection, rng, injection.env.db.redis.as_ref()),
 };
 
 /// The nemesis that pauses Redis.
 pub(super) const REDIS_PAUSE: Nemesis = Nemesis {
     name: "redis-pause",
-    about: "SIGSTOP of Redis for up to 5 s",
-    cannot: |_| redis_skip_reason(),
+    description: "SIGSTOP of Redis for up to 5 s",
+    skip_reason: |_| redis_skip_reason(),
     needs: Requirement::Redis,
-    strike: |injection, rng| pause(injection, rng, injection.scene.db.redis.as_ref()),
+    inject: |injection, rng| pause(injection, rng, injection.env.db.redis.as_ref()),
 };
 
 fn kill<'a>(injection: &'a Injection<'a>, rng: &'a mut Rng, server: Option<&'a Server>) -> FaultFuture<'a> {

@@ -17,27 +17,27 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// finalized.
 pub(super) const UPGRADE: Nemesis = Nemesis {
     name: "upgrade",
-    about: "each node in turn restarts with the new build, after a rollback to the previous build if needed",
-    cannot: |properties: &RunProperties| {
+    description: "each node in turn restarts with the new build, after a rollback to the previous build if needed",
+    skip_reason: |properties: &RunProperties| {
         (!properties.has_previous).then(|| "there is no gatewayd-previous next to gatewayd".to_owned())
     },
     needs: Requirement::Previous,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
-            let binaries = &injection.scene.db.binaries;
+            let binaries = &injection.env.db.binaries;
             let previous = binaries.previous.as_deref().context("there is no previous build")?;
-            if injection.scene.db.nodes.iter().all(|node| node.program() == binaries.gatewayd) {
+            if injection.env.db.nodes.iter().all(|node| node.program() == binaries.gatewayd) {
                 roll_out(injection, previous).await?;
             }
             roll_out(injection, &binaries.gatewayd).await?;
-            injection.record_effect(&injection.scene.db.ids(), "every node runs the new build");
+            injection.record_effect(&injection.env.db.ids(), "every node runs the new build");
             Ok(())
         })
     },
 };
 
 async fn roll_out(injection: &Injection<'_>, program: &Path) -> anyhow::Result<()> {
-    for node in &injection.scene.db.nodes {
+    for node in &injection.env.db.nodes {
         let node = injection.claim_node(node)?;
         install(&node, program).await?;
     }

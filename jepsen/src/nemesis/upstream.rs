@@ -12,10 +12,10 @@ const FAULT_DURATION: Duration = Duration::from_secs(2);
 /// The nemesis that makes the upstream fail intermittently.
 pub(super) const FLAPS: Nemesis = Nemesis {
     name: "upstream-flaps",
-    about: "the upstream rejects the next requests, truncates their responses, or returns invalid HTTP",
-    cannot: never_skip,
+    description: "the upstream rejects the next requests, truncates their responses, or returns invalid HTTP",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let mut replies = vec![
                 json!({"act": {"status": {"status": 503, "body": null}}}),
@@ -34,10 +34,10 @@ pub(super) const FLAPS: Nemesis = Nemesis {
 /// The nemesis that makes the upstream report incorrect usage.
 pub(super) const WRONG_USAGE: Nemesis = Nemesis {
     name: "upstream-lies",
-    about: "the next responses report missing, understated, overstated or malformed usage",
-    cannot: never_skip,
+    description: "the next responses report missing, understated, overstated or malformed usage",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let few = i64::try_from(rng.range(1, 10))?;
             let much = i64::try_from(rng.range(1, EXCESS_TOKENS_MAX))?;
@@ -52,7 +52,7 @@ pub(super) const WRONG_USAGE: Nemesis = Nemesis {
 };
 
 async fn inject_responses(injection: &Injection<'_>, times: Vec<(u64, Value)>) -> anyhow::Result<()> {
-    let upstream = &injection.scene.db.upstream;
+    let upstream = &injection.env.db.upstream;
     let before = upstream.arrival_count().await?;
     upstream.inject_responses(&times).await?;
     tokio::time::sleep(FAULT_DURATION).await;

@@ -8,11 +8,11 @@ use crate::workload::Key;
 /// The quotas of a key, a user or a team.
 pub(super) struct Allowance {
     /// The display name of the key, user or team.
-    pub(super) of: String,
+    pub(super) owner: String,
     /// The names of the keys whose usage records count toward the quotas.
     pub(super) keys: Vec<String>,
     /// The name of the key that is used to query the remaining amounts.
-    pub(super) asked_by: String,
+    pub(super) probe_key: String,
     /// The pool that receives the query.
     pub(super) model: &'static str,
     /// The quotas. The list is never empty.
@@ -37,12 +37,12 @@ pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
         let probe_key = tenant.keys.last()?.clone();
         let model = keys.iter().find(|key| key.name == probe_key)?.model;
         let quotas = quotas(Some(tenant.tokens_per_day), Some(tenant.budget_per_day), None);
-        Some(Allowance { of: tenant.title(), keys: tenant.keys, asked_by: probe_key, model, quotas })
+        Some(Allowance { owner: tenant.title(), keys: tenant.keys, probe_key, model, quotas })
     };
     let of_key = |key: &Key| Allowance {
-        of: key.name.to_owned(),
+        owner: key.name.to_owned(),
         keys: vec![key.name.to_owned()],
-        asked_by: key.name.to_owned(),
+        probe_key: key.name.to_owned(),
         model: key.model,
         quotas: quotas(key.tokens_per_day, key.budget_per_day, key.session_budget),
     };

@@ -36,15 +36,15 @@ pub(super) fn start_clients(
     for (process, generator) in generators.enumerate() {
         let client = Client {
             process: process as u64 + 1,
-            chance: Rng::from_seed(plan.seed, &format!("client {process}")),
+            rng: Rng::from_seed(plan.seed, &format!("client {process}")),
             db: db.clone(),
             recorder: recorder.clone(),
             keys: keys.clone(),
             http: ChatClient::with_links(db.external.clone())?,
             admin: db.admin(),
-            began: Instant::now(),
-            made: HashMap::new(),
-            read: HashMap::new(),
+            started_at: Instant::now(),
+            created_keys: HashMap::new(),
+            last_reads: HashMap::new(),
         };
         clients.spawn(client.run(generator, is_over.clone()));
     }
@@ -54,24 +54,24 @@ pub(super) fn start_clients(
 /// The state of one client.
 struct Client {
     process: u64,
-    chance: Rng,
+    rng: Rng,
     db: Arc<Db>,
     recorder: Arc<Recorder>,
     keys: Arc<HashMap<String, String>>,
     http: ChatClient,
     admin: Admin,
     /// The time at which the workloads started.
-    began: Instant,
+    started_at: Instant,
     /// The keys that this client has created.
-    made: HashMap<String, Secret>,
+    created_keys: HashMap<String, Secret>,
     /// The value and version that this client last read from each register.
-    read: HashMap<Register, (u64, u64)>,
+    last_reads: HashMap<Register, (u64, u64)>,
 }
 
 impl Client {
     async fn run(mut self, mut generator: Box<dyn Generator>, mut is_over: watch::Receiver<bool>) {
         loop {
-            let step = generator.next(&mut self.chance);
+            let step = generator.next(&mut self.rng);
             tokio::select! {
                 biased;
                 // An error means that the run was dropped, which also ends the client.
@@ -80,12 +80,12 @@ impl Client {
             }
             let nodes: Vec<_> = self.db.nodes.iter().filter(|node| !node.is_diverted()).collect();
             let bound = nodes.iter().find(|node| Some(node.id) == generator.node());
-            let Some(node) = bound.or_else(|| self.chance.pick(&nodes)).map(|&node| node.clone()) else { return };
+            let Some(node) = bound.or_else(|| self.rng.pick(&nodes)).map(|&node| node.clone()) else { return };
             let Some(call) = self.prepare_call(step.call) else { continue };
             let op = self.recorder.start_op(self.process, node.id, |_| call.clone());
             let outcome = match &call {
                 Call::Chat(chat) => {
-                    let created_key = self.made.get(&chat.key).map(|secret| secret.key.as_str());
+                    let created_key = self.created_keys.get(&chat.key).map(|secret| secret.key.as_str());
                     let key = created_key.or_else(|| self.keys.get(&chat.key).map(String::as_str));
                     self.http.call(&node, op, chat, key.unwrap_or_default()).await
                 }
@@ -98,13 +98,13 @@ impl Client {
                     self.admin.adjust(&node, key, -i64::try_from(*tokens).unwrap_or(0)).await
                 }
                 Call::CreateKey { key } => self.create(&node, key).await,
-                Call::RevokeKey { key } => match self.made.get(key) {
+                Call::RevokeKey { key } => match self.created_keys.get(key) {
                     Some(secret) => self.admin.revoke(&node, &secret.id).await,
                     None => Outcome::Fail("the key was not created".to_owned()),
                 },
             };
             if let (Call::GetLimit { register }, Outcome::Ok(Held::Limit { value, version })) = (&call, &outcome) {
-                self.read.insert(register.clone(), (*value, *version));
+                self.last_reads.insert(register.clone(), (*value, *version));
             }
             let was_connect_refused = outcome == Outcome::Fail("not connected".to_owned());
             self.recorder.finish_op(op, outcome);
@@ -117,14 +117,14 @@ impl Client {
     async fn think(&self, step: &Step) {
         sleep(step.pause).await;
         if let Some(offset) = step.not_before {
-            sleep_until(self.began + offset).await;
+            sleep_until(self.started_at + offset).await;
         }
     }
 
     async fn create(&mut self, node: &Node, key: &str) -> Outcome {
         match self.admin.create_key_at(node, &serde_json::json!({"name": key})).await {
             Ok(secret) => {
-                self.made.insert(key.to_owned(), secret);
+                self.created_keys.insert(key.to_owned(), secret);
                 Outcome::Ok(Held::Set)
             }
             Err(error) => Outcome::Unknown(error.to_string()),
@@ -136,10 +136,12 @@ impl Client {
     fn prepare_call(&self, call: Call) -> Option<Call> {
         match call {
             Call::SwapLimit { register, value, .. } => {
-                let &(from, version) = self.read.get(&register)?;
+                let &(from, version) = self.last_reads.get(&register)?;
                 Some(Call::SwapLimit { register, from, version, value })
             }
-            Call::Chat(chat) if !self.keys.contains_key(&chat.key) && !self.made.contains_key(&chat.key) => None,
+            Call::Chat(chat) if !self.keys.contains_key(&chat.key) && !self.created_keys.contains_key(&chat.key) => {
+                None
+            }
             call => Some(call),
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn collect(
     probe_pools(db, recorder).await?;
     sleep(SLICE_IDLE_TIMEOUT).await;
     let names = key_names(&admin).await?;
-    for Allowance { of, keys: counted, asked_by, model, quotas } in allowances(plan) {
+    for Allowance { owner: of, keys: counted, probe_key: asked_by, model, quotas } in allowances(plan) {
         let Some(secret) = keys.get(asked_by.as_str()) else { continue };
         let headers: Vec<&str> = quotas.iter().map(|quota| quota.header).collect();
         let left = ChatClient::new()?.quota_left(db.node(1)?, (model, &headers), (&asked_by, secret)).await?;

@@ -116,7 +116,10 @@ async fn execute(plan: &Plan, dir: &Path, recorder: &Arc<Recorder>, bar: &Progre
     bar.set_message("starting");
     recorder.stage("start");
     let needs = |requirement| {
-        named.iter().flatten().any(|nemesis| nemesis.needs == requirement && (nemesis.cannot)(&properties).is_none())
+        named
+            .iter()
+            .flatten()
+            .any(|nemesis| nemesis.needs == requirement && (nemesis.skip_reason)(&properties).is_none())
     };
     let setup = Setup {
         binaries: plan.binaries.clone(),
@@ -169,7 +172,7 @@ async fn exercise(
     while nemeses.join_next().await.is_some() {}
     sleep_until(until).await;
     over.send_replace(true);
-    bar.set_message("mending");
+    bar.set_message("healing");
     recorder.stage("mend");
     let healed = db.heal().await;
     let ended = tokio::time::timeout(CLIENT_STOP_TIMEOUT, async { while clients.join_next().await.is_some() {} }).await;

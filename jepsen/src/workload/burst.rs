@@ -14,7 +14,7 @@ const KEY: &str = "burst";
 /// The `burst` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "burst",
-    about: "request waves over light traffic, on a bucket that refills fully and one that never does; late refunds",
+    description: "request waves over light traffic, on a bucket that refills fully and one that never does; late refunds",
     pools,
     keys,
     tenants: Vec::new,
@@ -50,7 +50,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
                 priorities: vec![3],
                 max_tokens,
                 pause_ms,
-                leaves_one_in: 12,
+                disconnects_one_in: 12,
             }));
         }
     }
@@ -90,5 +90,13 @@ fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms
     };
     let late = Duration::from_millis(late_ms);
     let at = Duration::from_secs(1);
-    Waves { chat, calls, gap_ms, late, tide: Rng::from_seed(1, model), at, made: 0 }
+    Waves {
+        chat,
+        requests_per_wave: calls,
+        gap_ms,
+        delay: late,
+        schedule_rng: Rng::from_seed(1, model),
+        wave_start: at,
+        sent: 0,
+    }
 }

@@ -10,7 +10,7 @@ const KEY: &str = "capacity";
 /// The `capacity` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "capacity",
-    about: "load above the request, token and concurrency limits, with mixed models and priorities",
+    description: "load above the request, token and concurrency limits, with mixed models and priorities",
     pools,
     keys,
     tenants: Vec::new,
@@ -38,7 +38,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         priorities: vec![0, 2, 5, 9],
         max_tokens: (20, 400),
         pause_ms: (10, 150),
-        leaves_one_in: 12,
+        disconnects_one_in: 12,
     };
     let mut clients: Vec<Box<dyn Generator>> = Vec::new();
     for client in 0..14 + 2 * nodes {

@@ -11,7 +11,7 @@ const KEY: &str = "circuit";
 /// The `circuit` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "circuit",
-    about: "a target that fails for 9 s of every 15 s: its circuit breaker opens and allows one probe at a time",
+    description: "a target that fails for 9 s of every 15 s: its circuit breaker opens and allows one probe at a time",
     pools,
     keys,
     tenants: Vec::new,

@@ -20,7 +20,7 @@ const POOL: &str = "unlimited";
 /// The `contended` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "contended",
-    about: "models and keys with one limit each, and constant demand above that limit on every node",
+    description: "models and keys with one limit each, and constant demand above that limit on every node",
     pools,
     keys,
     tenants,
@@ -67,7 +67,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         priorities: vec![priority],
         max_tokens: (50, 150),
         pause_ms,
-        leaves_one_in: u64::MAX,
+        disconnects_one_in: u64::MAX,
     };
     // The number of clients of each kind that a majority needs. Model limits queue requests, so a few clients are
     // enough. Key limits reject immediately, so those clients retry soon.
@@ -83,7 +83,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     for (of_majority, mix) in kinds {
         for _ in 0..u64::div_ceil(of_majority, nodes / 2 + 1) {
             clients.extend((1..=nodes).map(|node| -> Box<dyn Generator> {
-                Box::new(StickyClient { node, mix: mix.clone(), comes_ms: Some((0, 2_000)) })
+                Box::new(StickyClient { node, mix: mix.clone(), start_delay_ms: Some((0, 2_000)) })
             }));
         }
     }

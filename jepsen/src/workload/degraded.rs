@@ -11,7 +11,7 @@ const KEY: &str = "degraded";
 /// The `degraded` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "degraded",
-    about: "one pool for each degraded mode, with demand above its limits",
+    description: "one pool for each degraded mode, with demand above its limits",
     pools,
     keys,
     tenants: Vec::new,
@@ -45,7 +45,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
             priorities: vec![3],
             max_tokens: (50, 400),
             pause_ms: (50, 200),
-            leaves_one_in: 12,
+            disconnects_one_in: 12,
         })
     };
     (0..6 + nodes).map(client).collect()

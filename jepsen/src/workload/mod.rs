@@ -44,7 +44,7 @@ pub(crate) struct Workload {
     /// The name of the workload on the command line.
     pub(crate) name: &'static str,
     /// A description of what the workload exercises.
-    pub(crate) about: &'static str,
+    pub(crate) description: &'static str,
     /// The function that returns the workload's pools.
     pub(crate) pools: fn() -> Vec<Pool>,
     /// The function that returns the workload's keys.

@@ -27,7 +27,7 @@ const CALLERS: [(&str, &str, &str, (u64, u64)); 4] = [
 /// The `oversized` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "oversized",
-    about: "requests above the burst, and above one minute of the rate, of a key, a user and a team with full buckets",
+    description: "requests above the burst, and above one minute of the rate, of a key, a user and a team with full buckets",
     pools,
     keys,
     tenants,
@@ -63,7 +63,7 @@ fn clients(_nodes: u64) -> Vec<Box<dyn Generator>> {
             priorities: vec![3],
             max_tokens,
             pause_ms: (500, 1_500),
-            leaves_one_in: 12,
+            disconnects_one_in: 12,
         })
     });
     clients.into()

@@ -15,7 +15,7 @@ const BACKLOG_CLIENTS: u64 = 30;
 /// The `priority` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "priority",
-    about: "a queue that is always full, and urgent requests that must overtake it",
+    description: "a queue that is always full, and urgent requests that must overtake it",
     pools,
     keys,
     tenants: Vec::new,
@@ -39,9 +39,9 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
             priorities: vec![priority],
             max_tokens: (10, 20),
             pause_ms,
-            leaves_one_in: u64::MAX,
+            disconnects_one_in: u64::MAX,
         };
-        Box::new(StickyClient { node: number % nodes + 1, mix, comes_ms: Some((0, 1_000)) })
+        Box::new(StickyClient { node: number % nodes + 1, mix, start_delay_ms: Some((0, 1_000)) })
     };
     // Together, the urgent clients use about a quarter of the rate.
     let count = nodes.max(3);

@@ -22,7 +22,7 @@ const LIMIT: u64 = 10_000_000;
 /// The `purse` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "purse",
-    about: "small quotas that are consumed and refilled on any node, and must be linearizable",
+    description: "small quotas that are consumed and refilled on any node, and must be linearizable",
     pools,
     keys,
     tenants: Vec::new,

@@ -15,7 +15,7 @@ const SMALL_QUOTA: u64 = 30_000;
 /// The `quota` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "quota",
-    about: "keys with large and small daily token quotas or budgets, reconciled after the run",
+    description: "keys with large and small daily token quotas or budgets, reconciled after the run",
     pools,
     keys,
     tenants: Vec::new,
@@ -51,7 +51,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         priorities: vec![3],
         max_tokens: (20, 200),
         pause_ms: (20, 200),
-        leaves_one_in: 12,
+        disconnects_one_in: 12,
     };
     let mut clients: Vec<Box<dyn Generator>> = Vec::new();
     for client in 0..2 + 2 * nodes {

@@ -13,7 +13,7 @@ const FIELDS: [&str; 2] = ["concurrent", "rps"];
 /// The `register` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "register",
-    about: "writes, compare-and-sets and reads of pool limits on any node, which must be linearizable",
+    description: "writes, compare-and-sets and reads of pool limits on any node, which must be linearizable",
     pools,
     keys: Vec::new,
     tenants: Vec::new,

@@ -7,7 +7,7 @@ use crate::history::Pool;
 /// The `revocation` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "revocation",
-    about: "keys that are created, used on any node, revoked on one node, and then used again",
+    description: "keys that are created, used on any node, revoked on one node, and then used again",
     pools,
     keys: Vec::new,
     tenants: Vec::new,

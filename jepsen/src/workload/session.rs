@@ -16,7 +16,7 @@ const SMALL_BUDGET: u64 = 30_000;
 /// The `session` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "session",
-    about: "a large and a small agent session budget, reconciled after the run",
+    description: "a large and a small agent session budget, reconciled after the run",
     pools,
     keys,
     tenants: Vec::new,
@@ -45,7 +45,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         priorities: vec![3],
         max_tokens: (20, 200),
         pause_ms: (20, 200),
-        leaves_one_in: 12,
+        disconnects_one_in: 12,
     };
     let names = ["ample-run", "scarce-run"].into_iter().cycle().take(usize::try_from(2 + nodes).unwrap_or(2));
     names.map(|name| -> Box<dyn Generator> { Box::new(mix(name)) }).collect()

@@ -16,7 +16,7 @@ const SMALL_QUOTA: u64 = 30_000;
 /// The `limited` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "limited",
-    about: "keys with rate, concurrency, budget and daily token limits, whose user and team also have limits",
+    description: "keys with rate, concurrency, budget and daily token limits, whose user and team also have limits",
     pools,
     keys,
     tenants,
@@ -79,7 +79,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         priorities: vec![3],
         max_tokens,
         pause_ms,
-        leaves_one_in: 12,
+        disconnects_one_in: 12,
     };
     let mut clients: Vec<Box<dyn Generator>> = Vec::new();
     for key in ["busy", "busy", "busy", "thrifty", "thrifty", "of-ann", "of-ann", "of-core", "of-core"] {

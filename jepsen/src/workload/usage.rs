@@ -12,7 +12,7 @@ const POOL: &str = "long";
 /// The `usage` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "usage",
-    about: "long responses, many of which the client abandons; each must have a usage record",
+    description: "long responses, many of which the client abandons; each must have a usage record",
     pools,
     keys,
     tenants: Vec::new,
@@ -35,7 +35,7 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
             priorities: vec![3],
             max_tokens: (100, 1_000),
             pause_ms: (20, 300),
-            leaves_one_in: 2,
+            disconnects_one_in: 2,
         })
     };
     (0..2 + nodes).map(client).collect()

@@ -70,7 +70,12 @@ impl DevArgs {
                 )]);
             }
         }
-        let banner = Banner { found, asked: self.local, opens: !self.no_browser, ..Banner::from_config(&config) };
+        let banner = Banner {
+            discovered: found,
+            searched_local: self.local,
+            opens_browser: !self.no_browser,
+            ..Banner::from_config(&config)
+        };
         Ok(Plan { config, data, dev: Some(banner), files: None })
     }
 
@@ -167,11 +172,11 @@ pub(super) async fn key(identity: &Identity, data_dir: &Path) -> anyhow::Result<
 pub(super) struct Banner {
     model: Option<String>,
     /// The providers and local servers that were discovered.
-    found: Vec<DiscoveredProvider>,
+    discovered: Vec<DiscoveredProvider>,
     /// Whether discovery of local servers was requested.
-    asked: bool,
+    searched_local: bool,
     /// Whether to open the console in a browser.
-    opens: bool,
+    opens_browser: bool,
     admin_key: Secret,
 }
 
@@ -182,7 +187,7 @@ impl Banner {
         let built_in = exact_pools().find(|(_, pool)| pool.dialect == Dialect::Loopback);
         let model = built_in.or_else(|| exact_pools().next()).map(|(label, _)| label.to_owned());
         let admin_key = config.api.identity.admin_key.clone();
-        Self { model, found: Vec::new(), asked: false, opens: false, admin_key }
+        Self { model, discovered: Vec::new(), searched_local: false, opens_browser: false, admin_key }
     }
 
     /// Prints the address, the API key and two example lines to paste.
@@ -191,7 +196,7 @@ impl Banner {
         let text = self.text(address, key, data_dir, console.as_deref().unwrap_or_default());
         // A closed standard output is no reason to stop.
         let _ = std::io::stdout().write_all(text.as_bytes());
-        if let Some(console) = console.filter(|_| self.opens && has_browser()) {
+        if let Some(console) = console.filter(|_| self.opens_browser && has_browser()) {
             // If no browser opens, the user can still use the printed link.
             let _ = open::that_detached(console);
         }
@@ -208,11 +213,11 @@ impl Banner {
             "Tokligence Gateway {} is running in dev mode (single node)\n\n  Base URL   {url}/v1\n  API key    {key}\n  Admin key  stored in {dir}/admin-key\n  Console    {console}\n",
             env!("CARGO_PKG_VERSION")
         );
-        for DiscoveredProvider { by, models, .. } in &self.found {
+        for DiscoveredProvider { source: by, models, .. } in &self.discovered {
             let _ = writeln!(text, "  Models     {} (from {by})", models.join(", "));
         }
-        if self.found.is_empty() {
-            let next = if self.asked {
+        if self.discovered.is_empty() {
+            let next = if self.searched_local {
                 "No Ollama, vLLM or LM Studio server was found on this machine."
             } else {
                 "To use Ollama, vLLM or LM Studio on this machine, restart with --local."
@@ -233,7 +238,7 @@ impl Banner {
                  -d '{{\"model\":\"{model}\",\"messages\":[{{\"role\":\"user\",\"content\":\"hello\"}}]{stream}}}'\n"
             );
         }
-        if let Some(DiscoveredProvider { example, .. }) = self.found.first() {
+        if let Some(DiscoveredProvider { example, .. }) = self.discovered.first() {
             let _ = write!(text, "\nTo call a real model, use \"model\":\"{example}\".\n");
         }
         text.push('\n');
@@ -312,9 +317,9 @@ mod tests {
     fn the_banner_shows_two_lines_to_paste() {
         let banner = Banner {
             model: Some("loopback".into()),
-            found: Vec::new(),
-            asked: false,
-            opens: false,
+            discovered: Vec::new(),
+            searched_local: false,
+            opens_browser: false,
             admin_key: Secret::default(),
         };
         let text = banner.text("127.0.0.1:8081".parse().unwrap(), "tok_x", Path::new("data/dev"), "http://c");

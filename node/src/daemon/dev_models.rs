@@ -84,7 +84,7 @@ const BYTES_MAX: u64 = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DiscoveredProvider {
     /// The variable name or address through which the models were discovered.
-    pub(super) by: String,
+    pub(super) source: String,
     /// The model names or name patterns.
     pub(super) models: Vec<String>,
     /// A model to use in examples.
@@ -105,7 +105,7 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<DiscoveredProvider> {
             config.provider.local.pools.entry((*model).to_owned()).or_insert_with(|| pool.clone());
         }
         found.push(DiscoveredProvider {
-            by: provider.variable.to_owned(),
+            source: provider.variable.to_owned(),
             models: provider.models.iter().map(|model| (*model).to_owned()).collect(),
             example: provider.example.to_owned(),
         });
@@ -133,7 +133,7 @@ fn add_server(
         let pool = Pool { base_url: format!("http://{address}/v1"), ..Pool::default() };
         config.provider.local.pools.entry(model.clone()).or_insert(pool);
     }
-    Some(DiscoveredProvider { by: source, models, example })
+    Some(DiscoveredProvider { source, models, example })
 }
 
 /// Returns the models that an OpenAI-compatible server lists, or `None` if no server responds.

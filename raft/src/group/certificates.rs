@@ -22,34 +22,34 @@ const DAY_S: u64 = 86_400;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExpiryStatus {
     /// The certificate expires in more than 30 days.
-    Far,
+    Valid,
     /// The certificate expires within 30 days.
-    Soon,
+    ExpiringSoon,
     /// The certificate has expired.
-    Past,
+    Expired,
 }
 
 /// Returns the current status of a certificate that expires at `expires_at`, in seconds since the Unix epoch.
 pub fn expiry_status(expires_at: u64) -> ExpiryStatus {
     let now = clock::cluster_wall_us() / 1_000_000;
     match expires_at {
-        _ if expires_at <= now => ExpiryStatus::Past,
-        _ if expires_at - now <= EXPIRY_WARNING_S => ExpiryStatus::Soon,
-        _ => ExpiryStatus::Far,
+        _ if expires_at <= now => ExpiryStatus::Expired,
+        _ if expires_at - now <= EXPIRY_WARNING_S => ExpiryStatus::ExpiringSoon,
+        _ => ExpiryStatus::Valid,
     }
 }
 
 impl CertExpiry {
     /// Returns the current expiration status of the certificate.
     pub fn expiry_status(&self) -> ExpiryStatus {
-        expiry_status(self.ends)
+        expiry_status(self.expires_at)
     }
 }
 
 impl std::fmt::Display for CertExpiry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let verb = if self.expiry_status() == ExpiryStatus::Past { "expired" } else { "expires" };
-        write!(f, "{}: the certificate {verb} on {}; {RENEWAL_HINT}", self.file.display(), format_time(self.ends))
+        let verb = if self.expiry_status() == ExpiryStatus::Expired { "expired" } else { "expires" };
+        write!(f, "{}: the certificate {verb} on {}; {RENEWAL_HINT}", self.file.display(), format_time(self.expires_at))
     }
 }
 
@@ -57,19 +57,19 @@ impl Participant {
     /// Returns the expiration times of this node's peer certificate and its CA certificate. The list is empty if TLS is
     /// off.
     pub fn certificates(&self) -> Vec<CertExpiry> {
-        self.dial().tls().map(Tls::expiries).unwrap_or_default()
+        self.dialer().tls().map(Tls::expiries).unwrap_or_default()
     }
 
     /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
     /// certificate error.
     pub fn rejection(&self, node: NodeId) -> Option<String> {
-        self.dial().rejection(node)
+        self.dialer().rejection(node)
     }
 }
 
 /// Watches the certificate files until the node leaves the cluster.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
-    let Some(tls) = group.dial().tls().cloned() else { return };
+    let Some(tls) = group.dialer().tls().cloned() else { return };
     let node = group.identity().node_id;
     let mut changes = Changes::default();
     let mut reported = ExpiryWarnings::default();
@@ -104,7 +104,8 @@ impl Changes {
         }
         match read.and_then(|pem| tls.reload(node, pem)) {
             Ok(()) => {
-                let ends = tls.expiries().iter().map(|expiry| expiry.ends).min().map(format_time).unwrap_or_default();
+                let ends =
+                    tls.expiries().iter().map(|expiry| expiry.expires_at).min().map(format_time).unwrap_or_default();
                 tracing::info!(ends, "reloaded the certificates; new connections will use them");
                 *self = Self::default();
             }
@@ -128,13 +129,13 @@ impl ExpiryWarnings {
         for expiry in expiries {
             let near = expiry.expiry_status();
             let before = self.0.get(expiry.key);
-            if near == ExpiryStatus::Far
+            if near == ExpiryStatus::Valid
                 || before.is_some_and(|(known, at_us)| *known == near && now_us - at_us < DAY_S * 1_000_000)
             {
                 continue;
             }
             self.0.insert(expiry.key, (near, now_us));
-            if near == ExpiryStatus::Past {
+            if near == ExpiryStatus::Expired {
                 tracing::error!("{}: {expiry}", expiry.key);
             } else {
                 tracing::warn!("{}: {expiry}", expiry.key);

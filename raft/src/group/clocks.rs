@@ -40,7 +40,7 @@ pub(super) struct Clocks(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    now: ClockComparison,
+    comparison: ClockComparison,
     /// Whether a majority has reported its time since this node started.
     is_known: bool,
     /// The nodes whose clocks were reported as skewed, with the boot clock time of each report.
@@ -70,7 +70,7 @@ impl ClockComparison {
 impl Participant {
     /// Returns the offsets of the members' wall clocks from the latest comparison.
     pub fn clocks(&self) -> ClockComparison {
-        self.inner.clocks.0.lock().now.clone()
+        self.inner.clocks.0.lock().comparison.clone()
     }
 }
 
@@ -128,7 +128,7 @@ impl Clocks {
                 );
             }
         }
-        state.now = now;
+        state.comparison = now;
     }
 }
 
@@ -159,7 +159,7 @@ mod tests {
     fn compared(clocks: &[Option<i64>]) -> (Vec<(NodeId, i64)>, bool) {
         let all = Clocks::default();
         all.compare(1, &mut members(clocks));
-        let now = all.0.lock().now.clone();
+        let now = all.0.lock().comparison.clone();
         (now.skewed_members().collect(), now.is_agreed)
     }
 

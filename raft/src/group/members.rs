@@ -52,18 +52,18 @@ pub struct MemberStatus {
     /// The index of the last entry that the member has applied.
     pub applied: Option<u64>,
     /// The digests of the member's state, keyed by the log index at which they were calculated.
-    pub marks: BTreeMap<u64, u128>,
+    pub digests: BTreeMap<u64, u128>,
     /// The format of the digested state. Digests of different formats cannot be compared.
-    pub form: u32,
+    pub digest_format: u32,
     /// Whether the member's state differs from what applying the log produced. Only a thorough check detects this.
-    pub is_damaged: bool,
+    pub is_corrupt: bool,
     /// The version of the member's build.
     pub version: String,
     /// The highest feature level that the member's build supports.
     pub level: u32,
     /// The earlier of the expiration times of the member's certificate and its CA certificate, in seconds since the
     /// Unix epoch. It is `None` if the member has no certificate.
-    pub certificate_ends: Option<u64>,
+    pub certificate_expires_at: Option<u64>,
     /// The offset of the member's wall clock from the majority's time, or from this node's clock if no majority agrees.
     /// Positive values mean that the clock is ahead.
     pub clock_ahead_us: Option<i64>,
@@ -78,12 +78,12 @@ impl From<peer::StatusResponse> for MemberStatus {
             term: response.term,
             leader: response.leader,
             applied: response.applied,
-            marks: digests.collect(),
-            form: response.form,
-            is_damaged: response.damaged,
+            digests: digests.collect(),
+            digest_format: response.form,
+            is_corrupt: response.damaged,
             version: response.version,
             level: response.level.max(1),
-            certificate_ends: Some(response.certificate_ends).filter(|expires_at| *expires_at > 0),
+            certificate_expires_at: Some(response.certificate_ends).filter(|expires_at| *expires_at > 0),
             clock_ahead_us: None,
         }
     }
@@ -104,7 +104,7 @@ pub enum ChangeError {
     NoLeader,
     /// The change was rejected.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The change might or might not take effect.
     #[error("the outcome is unknown: {0}")]
     Indeterminate(String),
@@ -148,10 +148,10 @@ impl Participant {
             let response = if member.id == self.identity().node_id {
                 Some(self.inner.peer_service.local_status(thorough))
             } else {
-                let query = network::status(self.dial(), member.id, &member.addr, thorough);
-                let timeout = self.dial().round_trips().timeout(member.id, timeout);
+                let query = network::status(self.dialer(), member.id, &member.addr, thorough);
+                let timeout = self.dialer().round_trips().timeout(member.id, timeout);
                 let response = tokio::time::timeout(timeout, query).await.ok();
-                response.and_then(|response| self.dial().handle_response(member.id, response))
+                response.and_then(|response| self.dialer().handle_response(member.id, response))
             };
             let status = response.map(|response| {
                 let clock_ahead_us = query.ahead_us(response.wall_us);
@@ -267,14 +267,14 @@ impl Participant {
             let changed = match leadership.leader {
                 _ if leadership.is_leader => self.inner.peer_service.apply_change(change.clone()).await,
                 Some(leader) => match self.member_address(leader) {
-                    Some(addr) => network::change(self.dial(), leader, &addr, change.clone()).await,
+                    Some(addr) => network::change(self.dialer(), leader, &addr, change.clone()).await,
                     None => ChangeResult::NotLeader(None),
                 },
                 None => ChangeResult::NotLeader(None),
             };
             match changed {
                 ChangeResult::Done(index) => return Ok(index),
-                ChangeResult::Refused(reason) => return Err(ChangeError::Refused(reason)),
+                ChangeResult::Rejected(reason) => return Err(ChangeError::Rejected(reason)),
                 ChangeResult::Unknown(reason) => return Err(ChangeError::Indeterminate(reason)),
                 ChangeResult::NotLeader(_) => tokio::time::sleep(RETRY_DELAY).await,
             }

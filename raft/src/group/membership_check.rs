@@ -32,7 +32,7 @@ pub enum Contact {
     /// A majority has recently confirmed this node's membership.
     Confirmed,
     /// No majority has confirmed this node's membership for some time.
-    Alone,
+    Isolated,
     /// This node has been removed from the cluster.
     Removed,
 }
@@ -40,7 +40,7 @@ pub enum Contact {
 /// The results of the membership checks.
 #[derive(Debug)]
 pub(super) struct Confirmations {
-    at_us: AtomicU64,
+    confirmed_at_us: AtomicU64,
     is_removed: AtomicBool,
     /// The round trip to the farthest member.
     round_trip_us: AtomicU64,
@@ -50,7 +50,7 @@ impl Confirmations {
     /// Creates a state that counts as confirmed, which gives a starting node time to reach the other members.
     pub(super) fn new() -> Self {
         Self {
-            at_us: AtomicU64::new(clock::boot_us()),
+            confirmed_at_us: AtomicU64::new(clock::boot_us()),
             is_removed: AtomicBool::new(false),
             round_trip_us: AtomicU64::new(0),
         }
@@ -60,14 +60,14 @@ impl Confirmations {
         if self.is_removed.load(Ordering::Relaxed) {
             return Contact::Removed;
         }
-        let since = clock::boot_us().saturating_sub(self.at_us.load(Ordering::Relaxed));
+        let since = clock::boot_us().saturating_sub(self.confirmed_at_us.load(Ordering::Relaxed));
         let network_us = self.round_trip_us.load(Ordering::Relaxed).saturating_mul(FAILOVER_ROUND_TRIPS);
-        if since.saturating_sub(network_us) > ISOLATED_AFTER_US { Contact::Alone } else { Contact::Confirmed }
+        if since.saturating_sub(network_us) > ISOLATED_AFTER_US { Contact::Isolated } else { Contact::Confirmed }
     }
 
     fn record(&self, result: Result<(), Code>) {
         match result {
-            Ok(()) => self.at_us.store(clock::boot_us(), Ordering::Relaxed),
+            Ok(()) => self.confirmed_at_us.store(clock::boot_us(), Ordering::Relaxed),
             Err(Code::NotFound) => {}
             Err(_) => return,
         }
@@ -80,17 +80,17 @@ pub(super) async fn run(group: Participant, reporter: &jobs::Reporter) {
     while !group.has_ended() {
         let farthest = group.members().iter().filter_map(|member| group.round_trip(member.id)).max();
         let farthest_us = u64::try_from(farthest.unwrap_or_default().as_micros()).unwrap_or(u64::MAX);
-        group.inner.confirmed.round_trip_us.store(farthest_us, Ordering::Relaxed);
-        let confirmed_us = group.inner.confirmed.at_us.load(Ordering::Relaxed);
+        group.inner.confirmations.round_trip_us.store(farthest_us, Ordering::Relaxed);
+        let confirmed_us = group.inner.confirmations.confirmed_at_us.load(Ordering::Relaxed);
         let asking = group.clone();
         tokio::spawn(async move {
             let result = tokio::time::timeout(CHECK_TIMEOUT, check_once(&asking)).await;
-            asking.inner.confirmed.record(result.unwrap_or(Err(Code::DeadlineExceeded)));
+            asking.inner.confirmations.record(result.unwrap_or(Err(Code::DeadlineExceeded)));
         });
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if group.inner.confirmed.at_us.load(Ordering::Relaxed) > confirmed_us {
+        if group.inner.confirmations.confirmed_at_us.load(Ordering::Relaxed) > confirmed_us {
             reporter.success();
-        } else if group.inner.confirmed.contact() != Contact::Confirmed {
+        } else if group.inner.confirmations.contact() != Contact::Confirmed {
             reporter.failure(&"a majority of nodes has not confirmed this node yet");
         }
     }
@@ -103,5 +103,5 @@ async fn check_once(group: &Participant) -> Result<(), Code> {
     }
     let leader = leadership.leader.and_then(|leader| Some((leader, group.member_address(leader)?)));
     let (leader, address) = leader.ok_or(Code::Unavailable)?;
-    network::read_index(group.dial(), leader, &address).await.map(drop).map_err(|status: Status| status.code())
+    network::read_index(group.dialer(), leader, &address).await.map(drop).map_err(|status: Status| status.code())
 }

@@ -12,7 +12,7 @@ pub(super) async fn start(group: &Participant) {
     jobs.supervise(job("stall-detection"), group.clone(), |group, reporter| {
         Box::pin(stalls::watch(group.clone(), reporter))
     });
-    if group.inner.peer.is_none() {
+    if group.inner.peer_address.is_none() {
         return;
     }
     jobs.supervise(job("peer-latency"), group.clone(), |group, reporter| {

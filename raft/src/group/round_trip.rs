@@ -51,7 +51,7 @@ impl Distances {
 impl Participant {
     /// Returns the measured round-trip time to a member that has responded recently.
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.dial().round_trips().current(node)
+        self.dialer().round_trips().current(node)
     }
 
     /// Returns the members that are too far away for the configured election timeouts, with the round-trip time to
@@ -102,9 +102,9 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         let members = group.members();
         let is_member = |id: NodeId, addr: &str| members.iter().any(|member| member.id == id && member.addr == addr);
         probes.retain(|(id, addr), _| is_member(*id, addr));
-        group.dial().retain_channels(is_member);
+        group.dialer().retain_channels(is_member);
         for Member { id, addr, .. } in members.iter().filter(|member| member.id != own_id) {
-            let start = |lane| probe(group.dial().clone(), *id, addr.clone(), lane);
+            let start = |lane| probe(group.dialer().clone(), *id, addr.clone(), lane);
             probes.entry((*id, addr.clone())).or_insert_with(|| Lane::ALL.into_iter().map(start).collect());
         }
         group.update_distances(&members);
@@ -112,7 +112,7 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         tokio::time::sleep(UPDATE_INTERVAL).await;
     }
     drop(probes);
-    group.dial().retain_channels(|_, _| false);
+    group.dialer().retain_channels(|_, _| false);
 }
 
 /// Sends requests on one persistent channel, which reconnects it if necessary.

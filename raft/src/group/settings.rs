@@ -32,7 +32,7 @@ pub struct Peer {
     /// The certificate files, or `None` for plaintext connections.
     pub tls: Option<TlsFiles>,
     /// Address overrides for members that this node cannot reach at their registered address.
-    pub detours: std::collections::BTreeMap<NodeId, String>,
+    pub address_overrides: std::collections::BTreeMap<NodeId, String>,
 }
 
 /// The settings of a cluster member.
@@ -159,5 +159,5 @@ fn peer(config: &config::Config) -> Option<Peer> {
     }
     // `validate` has already checked the address.
     let listen = config.peer.listen.parse().ok()?;
-    Some(Peer { listen, tls: config.tls_files(), detours: config.address_overrides() })
+    Some(Peer { listen, tls: config.tls_files(), address_overrides: config.address_overrides() })
 }

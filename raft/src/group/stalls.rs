@@ -23,14 +23,14 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// The total time for which this process has stalled, and the most recent stall.
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
-    all_us: AtomicU64,
+    total_us: AtomicU64,
     last: Mutex<Option<(Instant, Duration)>>,
 }
 
 impl Participant {
     /// Returns the total duration of all stalls of two seconds or more since this process started.
     pub fn total_stall_time(&self) -> Duration {
-        Duration::from_micros(self.inner.stalls.all_us.load(Ordering::Relaxed))
+        Duration::from_micros(self.inner.stalls.total_us.load(Ordering::Relaxed))
     }
 
     /// Returns the duration of the most recent stall and the time since it ended.
@@ -57,11 +57,11 @@ impl ClockReading {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Interval {
     /// The time for which the machine was suspended.
-    asleep: Duration,
+    suspended: Duration,
     /// The time for which the machine was running but this process was not.
     stopped: Duration,
     /// The amount by which the wall clock jumped relative to the boot clock. Negative values mean a backward jump.
-    set_us: i64,
+    wall_jump_us: i64,
 }
 
 impl Interval {
@@ -72,9 +72,9 @@ impl Interval {
             .saturating_sub(now.boot_us.cast_signed() - before.boot_us.cast_signed());
         let notable = |stall: Duration| if stall >= STALL_THRESHOLD { stall } else { Duration::ZERO };
         Self {
-            asleep: notable(boot.saturating_sub(timers)),
+            suspended: notable(boot.saturating_sub(timers)),
             stopped: notable(timers.saturating_sub(POLL_INTERVAL)),
-            set_us: if wall_jump_us.unsigned_abs() > clocks::SKEW_MAX_US { wall_jump_us } else { 0 },
+            wall_jump_us: if wall_jump_us.unsigned_abs() > clocks::SKEW_MAX_US { wall_jump_us } else { 0 },
         }
     }
 
@@ -83,11 +83,11 @@ impl Interval {
             let seconds = self.stopped.as_secs_f64();
             tracing::warn!("this process stalled for {seconds:.0} s; it was paused or the machine is overloaded");
         }
-        if !self.asleep.is_zero() {
-            tracing::warn!("this machine was suspended for {:.0} s", self.asleep.as_secs_f64());
+        if !self.suspended.is_zero() {
+            tracing::warn!("this machine was suspended for {:.0} s", self.suspended.as_secs_f64());
         }
-        let seconds = self.set_us.unsigned_abs() / 1_000_000;
-        match self.set_us {
+        let seconds = self.wall_jump_us.unsigned_abs() / 1_000_000;
+        match self.wall_jump_us {
             0 => {}
             1.. => tracing::warn!(
                 "the system clock jumped forward by {seconds} s; it was adjusted, or this virtual machine was paused"
@@ -107,10 +107,10 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         before = now;
         interval.log();
         reporter.success();
-        let stall = interval.stopped + interval.asleep;
+        let stall = interval.stopped + interval.suspended;
         if !stall.is_zero() {
             let stall_us = u64::try_from(stall.as_micros()).unwrap_or(u64::MAX);
-            group.inner.stalls.all_us.fetch_add(stall_us, Ordering::Relaxed);
+            group.inner.stalls.total_us.fetch_add(stall_us, Ordering::Relaxed);
             *group.inner.stalls.last.lock() = Some((Instant::now(), stall));
         }
         // Compare clocks with the other members if they might have diverged or have not been compared yet.
@@ -135,7 +135,7 @@ mod tests {
             wall_us: start.wall_us.saturating_add_signed(500_000 + wall * 1_000_000),
         };
         let seen = Interval::between(&start, &now);
-        (seen.stopped.as_secs(), seen.asleep.as_secs(), seen.set_us / 1_000_000)
+        (seen.stopped.as_secs(), seen.suspended.as_secs(), seen.wall_jump_us / 1_000_000)
     }
 
     #[test]

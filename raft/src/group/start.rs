@@ -59,7 +59,7 @@ pub enum StartError {
     },
     /// The data on disk is corrupt or was not written in a format that this build supports.
     #[error("the data in {} is corrupt: {reason}", path.display())]
-    Damaged {
+    Corrupt {
         /// The path of the corrupt data.
         path: PathBuf,
         /// A description of the corruption.
@@ -88,7 +88,7 @@ pub enum StartError {
          To replace the running node, stop it first",
         path.display()
     )]
-    RunsElsewhere {
+    DuplicateNode {
         /// The node's ID.
         node: NodeId,
         /// The node's registered peer address.
@@ -132,7 +132,7 @@ impl From<OpenError> for StartError {
     fn from(error: OpenError) -> Self {
         match error {
             OpenError::Io { path, source } => Self::io(&path, source),
-            OpenError::Damaged { path, reason } => Self::Damaged { path, reason },
+            OpenError::Corrupt { path, reason } => Self::Corrupt { path, reason },
         }
     }
 }
@@ -180,9 +180,9 @@ pub(crate) async fn open(settings: &Settings, fault: &Fault, stats: &Arc<FsyncSt
     let identity = identify(settings, &store).await?;
     let (purged, _) = store.log_bounds().map_err(|error| StartError::io(store.dir(), error))?;
     snapshots.recover(purged).map_err(|error| match error {
-        UnusableSnapshot::Io(reason) => StartError::Damaged { path: settings.data_dir.join("snapshots"), reason },
+        UnusableSnapshot::Io(reason) => StartError::Corrupt { path: settings.data_dir.join("snapshots"), reason },
         gap @ UnusableSnapshot::Gap { .. } => {
-            StartError::Damaged { path: settings.data_dir.clone(), reason: gap.to_string() }
+            StartError::Corrupt { path: settings.data_dir.clone(), reason: gap.to_string() }
         }
     })?;
     Ok(DiskState { lock, store, snapshots, identity })
@@ -212,7 +212,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
 /// Loads or creates this node's identity, and verifies that the store belongs to it.
 async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartError> {
     let path = settings.data_dir.join(identity::FILE);
-    let known = Identity::read(&path).map_err(|reason| StartError::Damaged { path: path.clone(), reason })?;
+    let known = Identity::read(&path).map_err(|reason| StartError::Corrupt { path: path.clone(), reason })?;
     let at = |error| StartError::io(store.dir(), error);
     let uuid = store.uuid().map_err(at)?;
     match (known, uuid) {
@@ -227,14 +227,14 @@ async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartE
         (Some(known), None) => Err(StartError::LostData { node: known.node_id }),
         (Some(_), Some(_)) => {
             let reason = "the identity file does not match the Raft log in the same directory".to_owned();
-            Err(StartError::Damaged { path, reason })
+            Err(StartError::Corrupt { path, reason })
         }
         (None, uuid) => {
             // The first start writes the identity file last, but before any log entry. A non-empty log without this
             // file therefore cannot be the result of an interrupted first start.
             if !store.is_blank().map_err(at)? {
                 let reason = "the identity file is missing, but the directory contains a Raft log".to_owned();
-                return Err(StartError::Damaged { path, reason });
+                return Err(StartError::Corrupt { path, reason });
             }
             let store_uuid = match uuid {
                 Some(uuid) => uuid,
@@ -283,13 +283,13 @@ pub(crate) async fn start_raft(
             // No other node can be the leader, so there is no need to wait for an election timeout.
             raft.trigger().elect(false).await.map_err(|error| fatal(&error))?;
         }
-        if alone { StartState::Alone } else { StartState::Member }
+        if alone { StartState::SingleNode } else { StartState::Member }
     } else if let [(id, addr)] = settings.members.as_slice() {
         let node = Node { addr: addr.clone(), store_uuid: identity.store_uuid };
         raft.initialize(BTreeMap::from([(*id, node)])).await.map_err(|error| fatal(&error))?;
-        StartState::Alone
+        StartState::SingleNode
     } else if settings.is_bootstrap_node() {
-        StartState::Founder
+        StartState::Bootstrap
     } else {
         StartState::Member
     };
@@ -308,7 +308,7 @@ pub(crate) async fn enable_elections(
     start_state: StartState,
 ) -> Result<(), StartError> {
     let stopped = |error: String| StartError::Consensus(fault.reason().unwrap_or(error));
-    if start_state != StartState::Alone {
+    if start_state != StartState::SingleNode {
         raft.runtime_config().elect(true);
         return Ok(());
     }
@@ -327,11 +327,11 @@ pub(crate) async fn enable_elections(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartState {
     /// The node is the only voter.
-    Alone,
+    SingleNode,
     /// The node is, or will become, a member of a multi-node cluster.
     Member,
     /// The node must bootstrap a multi-node cluster that does not exist yet.
-    Founder,
+    Bootstrap,
 }
 
 /// The pause before unreachable initial members are retried. It starts after the failure, so distance cannot affect it.
@@ -345,13 +345,13 @@ pub(crate) async fn bootstrap(
     fault: Fault,
     closing: Arc<std::sync::atomic::AtomicBool>,
 ) {
-    let Some(cluster) = dialer.pass.cluster().get() else { return };
-    dialer.pass.set_bootstrapping(true);
+    let Some(cluster) = dialer.credentials.cluster().get() else { return };
+    dialer.credentials.set_bootstrapping(true);
     let mut logged = String::new();
     while fault.reason().is_none() && !closing.load(std::sync::atomic::Ordering::Acquire) {
         match network::adopt_all(&dialer, &members, cluster).await {
             Ok(nodes) => {
-                dialer.pass.set_bootstrapping(false);
+                dialer.credentials.set_bootstrapping(false);
                 if let Err(error) = raft.initialize(nodes).await {
                     tracing::error!(%error, "failed to initialize the cluster");
                 }

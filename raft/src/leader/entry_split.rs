@@ -18,7 +18,7 @@ pub(crate) const OPS_BYTES_MAX: usize = MAX_PAYLOAD_BYTES - ENTRY_HEAD_MAX;
 pub(crate) struct Part {
     pub(crate) ops: Vec<Op>,
     /// For each operation, the index of the original operation that it equals or was split from.
-    of: Vec<usize>,
+    original_indexes: Vec<usize>,
 }
 
 /// Splits operations into parts of at most `bytes_max` bytes, preserving their order.
@@ -59,7 +59,7 @@ pub(crate) fn split(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
 impl Part {
     fn push(&mut self, index: usize, op: Op) {
         self.ops.push(op);
-        self.of.push(index);
+        self.original_indexes.push(index);
     }
 }
 
@@ -69,13 +69,13 @@ pub(crate) struct PartOutcomes {
     outcomes: Vec<Outcome>,
     /// The pools that have run out of capacity. Later requests in their queues must not be admitted, just as within a
     /// single entry.
-    short: BTreeSet<PoolId>,
+    exhausted_pools: BTreeSet<PoolId>,
 }
 
 impl PartOutcomes {
     /// Creates outcomes for `count` operations, all initialized to `Outcome::Nothing`.
     pub(crate) fn new(count: usize) -> Self {
-        Self { outcomes: vec![Outcome::Nothing; count], short: BTreeSet::new() }
+        Self { outcomes: vec![Outcome::Nothing; count], exhausted_pools: BTreeSet::new() }
     }
 
     /// Builds the next entry, omitting requests for pools that have run out of capacity. Also returns the original
@@ -83,8 +83,8 @@ impl PartOutcomes {
     pub(crate) fn next(&mut self, part: Part, template: &Entry) -> (Entry, Vec<usize>) {
         let mut ops = Vec::with_capacity(part.ops.len());
         let mut original_indexes = Vec::with_capacity(part.ops.len());
-        for (index, op) in part.of.into_iter().zip(part.ops) {
-            if matches!(&op, Op::Reserve { pool, .. } | Op::Place { pool, .. } if self.short.contains(pool)) {
+        for (index, op) in part.original_indexes.into_iter().zip(part.ops) {
+            if matches!(&op, Op::Reserve { pool, .. } | Op::Place { pool, .. } if self.exhausted_pools.contains(pool)) {
                 self.outcomes[index] = Outcome::Short;
                 continue;
             }
@@ -98,7 +98,7 @@ impl PartOutcomes {
     pub(crate) fn record(&mut self, entry: &Entry, original_indexes: &[usize], applied: ApplyResult) {
         for ((op, &index), outcome) in entry.ops.iter().zip(original_indexes).zip(applied.outcomes) {
             if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {
-                self.short.insert(*pool);
+                self.exhausted_pools.insert(*pool);
             }
             self.outcomes[index] = outcome;
         }
@@ -141,7 +141,7 @@ mod tests {
             let entry = Entry { proposer_term: u64::MAX, stamp: Stamp(u64::MAX), ops: part.ops.clone() };
             let bytes = proto::encode(&entry).len();
             assert!(bytes <= MAX_PAYLOAD_BYTES, "{bytes}");
-            for (op, which) in part.ops.iter().zip(&part.of) {
+            for (op, which) in part.ops.iter().zip(&part.original_indexes) {
                 match op {
                     Op::Contact { report, .. } => told.extend(report.ends.clone()),
                     op => {

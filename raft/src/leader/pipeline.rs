@@ -29,12 +29,12 @@ const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
 /// The number of log entries between calls to `cache_digest` on the copy. The copy tracks changed rows for its digest
 /// until that call.
-const ENTRIES_PER_SETTLE: u64 = 64;
+const ENTRIES_PER_DIGEST: u64 = 64;
 
 /// An entry whose proposal has completed.
 pub(super) struct CompletedEntry {
     pub(super) result: Result<ApplyResult, ConsensusError>,
-    pub(super) asked: Vec<PendingOps>,
+    pub(super) pending_ops: Vec<PendingOps>,
     pub(super) replies: Vec<Reply>,
     predicted: ApplyResult,
 }
@@ -42,7 +42,7 @@ pub(super) struct CompletedEntry {
 /// The entries in flight, and the ledger as it will be after them.
 #[derive(Default)]
 pub(super) struct Pipeline {
-    ahead: Option<SpeculativeState>,
+    speculative: Option<SpeculativeState>,
     in_flight: FuturesOrdered<BoxFuture<'static, CompletedEntry>>,
     /// The earliest time for the next entry.
     next_at: Option<Instant>,
@@ -56,33 +56,33 @@ struct SpeculativeState {
 impl Pipeline {
     /// Returns the ledger after all entries in flight; `None` while the pipeline is not in use.
     pub(super) fn state(&self) -> Option<&State> {
-        self.ahead.as_ref().map(|speculative| &speculative.state)
+        self.speculative.as_ref().map(|speculative| &speculative.state)
     }
 
     /// Returns whether entries are in flight whose predictions failed. They must complete before anything is planned.
     pub(super) fn is_broken(&self) -> bool {
-        self.ahead.is_none() && !self.in_flight.is_empty()
+        self.speculative.is_none() && !self.in_flight.is_empty()
     }
 
     /// Copies this node's ledger unless the pipeline is already in use.
     pub(super) fn start(&mut self, group: &Group<Replica>) {
-        if self.ahead.is_none() && self.in_flight.is_empty() {
+        if self.speculative.is_none() && self.in_flight.is_empty() {
             // Read the index first. If an entry is applied in between, the first prediction then fails instead of being
             // silently wrong.
             let last_index = group.applied_index();
-            self.ahead =
+            self.speculative =
                 Some(SpeculativeState { state: group.with_machine(|replica| replica.state().clone()), last_index });
         }
     }
 
     /// Drops the copy. The replies of any entries still in flight are dropped with it.
     pub(super) fn stop(&mut self) {
-        self.ahead = None;
+        self.speculative = None;
         self.next_at = None;
     }
 
     /// Returns when the next entry can be proposed; `None` if another entry must complete first.
-    pub(super) fn opens_at(&self) -> Option<Instant> {
+    pub(super) fn next_proposal_time(&self) -> Option<Instant> {
         let has_capacity = self.in_flight.len() < IN_FLIGHT_MAX && !self.is_broken();
         has_capacity.then(|| self.next_at.filter(|_| !self.in_flight.is_empty()).unwrap_or_else(Instant::now))
     }
@@ -95,11 +95,11 @@ impl Pipeline {
         pending_ops: Vec<PendingOps>,
         finish: impl FnOnce(&State, &ApplyResult) -> Vec<Reply>,
     ) {
-        let speculative = self.ahead.as_mut().expect("entries are proposed only while the pipeline is in use");
+        let speculative = self.speculative.as_mut().expect("entries are proposed only while the pipeline is in use");
         speculative.last_index += 1;
         let predicted =
             speculative.state.apply(LogPos { term: entry.proposer_term, index: speculative.last_index }, entry);
-        if speculative.last_index.is_multiple_of(ENTRIES_PER_SETTLE) {
+        if speculative.last_index.is_multiple_of(ENTRIES_PER_DIGEST) {
             speculative.state.cache_digest();
         }
         let replies = finish(&speculative.state, &predicted);
@@ -108,7 +108,7 @@ impl Pipeline {
         let group = group.clone();
         let proposal = async move {
             let result = group.propose(payload).await.map(|(_, _, applied)| applied);
-            CompletedEntry { result, asked: pending_ops, replies, predicted }
+            CompletedEntry { result, pending_ops, replies, predicted }
         };
         self.in_flight.push_back(proposal.boxed());
     }
@@ -119,7 +119,7 @@ impl Pipeline {
         if completed.result.as_ref() != Ok(&completed.predicted) {
             self.stop();
         }
-        if self.ahead.is_none() {
+        if self.speculative.is_none() {
             completed.replies.clear();
         }
         Some(completed)

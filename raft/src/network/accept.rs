@@ -50,7 +50,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
         tokio::select! {
             next = listener.accept() => match next {
                 Ok((stream, from)) => {
-                    let caller = Caller { from: from.ip().to_canonical(), routes: routes.clone(), pass: credentials.clone() };
+                    let caller = Caller { ip: from.ip().to_canonical(), routes: routes.clone(), credentials: credentials.clone() };
                     connections.spawn(caller.handle_connection(stream, tls.clone()));
                 }
                 Err(error) => {
@@ -66,9 +66,9 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
 /// The client of an accepted connection, with the state that is needed to serve it.
 #[derive(Clone)]
 struct Caller {
-    from: IpAddr,
+    ip: IpAddr,
     routes: Routes,
-    pass: PeerCredentials,
+    credentials: PeerCredentials,
 }
 
 impl Caller {
@@ -143,7 +143,7 @@ impl Caller {
     }
 
     fn reject(&self, reason: &dyn std::fmt::Display) {
-        self.pass.log_rejection(&format!("{}: {reason}", self.from));
+        self.credentials.log_rejection(&format!("{}: {reason}", self.ip));
     }
 }
 

@@ -36,17 +36,23 @@ type BoxStream<'a, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 'a>>;
 /// The factory that creates RPC clients for members.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    dial: Dialer,
+    dialer: Dialer,
 }
 
 impl Network {
     pub(crate) fn new(dialer: Dialer) -> Self {
-        Self { dial: dialer }
+        Self { dialer }
     }
 
     fn client(&self, target: NodeId, node: &Node, is_for_heartbeats: bool) -> Client {
-        self.dial.record_address(target, &node.addr);
-        Client { target, addr: node.addr.clone(), store: node.store_uuid, dial: self.dial.clone(), is_for_heartbeats }
+        self.dialer.record_address(target, &node.addr);
+        Client {
+            target,
+            addr: node.addr.clone(),
+            store_uuid: node.store_uuid,
+            dialer: self.dialer.clone(),
+            is_for_heartbeats,
+        }
     }
 }
 
@@ -67,30 +73,30 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct Client {
     target: NodeId,
     addr: String,
-    store: [u8; 16],
-    dial: Dialer,
+    store_uuid: [u8; 16],
+    dialer: Dialer,
     is_for_heartbeats: bool,
 }
 
 impl Client {
     /// Returns a client on a persistent connection, or on a new connection if there is no `lane`.
     fn raft(&mut self, lane: Option<Lane>) -> Result<RaftClient<Channel>, Status> {
-        if let Some(addr) = self.dial.changed_address(self.target, &self.addr) {
+        if let Some(addr) = self.dialer.changed_address(self.target, &self.addr) {
             self.addr = addr;
         }
         let client = RaftClient::new(match lane {
-            Some(lane) => self.dial.persistent(self.target, &self.addr, lane)?,
-            None => self.dial.connect_lazy(self.target, &self.addr)?,
+            Some(lane) => self.dialer.persistent(self.target, &self.addr, lane)?,
+            None => self.dialer.connect_lazy(self.target, &self.addr)?,
         });
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn timeout(&self, option: &RPCOption) -> Duration {
-        self.dial.round_trips().timeout(self.target, option.soft_ttl().max(RPC_TIMEOUT))
+        self.dialer.round_trips().timeout(self.target, option.soft_ttl().max(RPC_TIMEOUT))
     }
 
     fn sign<T>(&self, message: T) -> Request<T> {
-        self.dial.pass.sign(Request::new(message), self.target, Some(self.store))
+        self.dialer.credentials.sign(Request::new(message), self.target, Some(self.store_uuid))
     }
 
     async fn with_timeout<T>(
@@ -101,7 +107,9 @@ impl Client {
         let response = tokio::time::timeout(timeout, call).await;
         let response =
             response.map_err(|_| Status::deadline_exceeded(format!("node {} did not respond", self.target)))?;
-        response.map(tonic::Response::into_inner).inspect_err(|rejection| self.dial.pass.handle_rejection(rejection))
+        response
+            .map(tonic::Response::into_inner)
+            .inspect_err(|rejection| self.dialer.credentials.handle_rejection(rejection))
     }
 
     async fn stream<S>(
@@ -179,7 +187,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut raft = self.raft(Some(Lane::Control)).map_err(unreachable)?;
-        self.dial.pre_votes.record(&rpc);
+        self.dialer.pre_votes.record(&rpc);
         let call = raft.pre_vote(self.sign(wire::encode_vote_request(&rpc)));
         self.with_timeout(self.timeout(&option), call).await.and_then(wire::decode_vote_response).map_err(unreachable)
     }

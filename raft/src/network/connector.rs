@@ -39,12 +39,12 @@ pub(super) struct Connector {
     pub(super) tls: Option<Tls>,
     pub(super) round_trips: RoundTrips,
     /// The current reason, for each member, why the member rejects this node or certificate verification fails.
-    refusals: Arc<Mutex<BTreeMap<NodeId, String>>>,
+    rejections: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
 impl Connector {
     pub(super) fn new(tls: Option<Tls>) -> Self {
-        Self { tls, round_trips: RoundTrips::default(), refusals: Arc::default() }
+        Self { tls, round_trips: RoundTrips::default(), rejections: Arc::default() }
     }
 
     /// Returns the connector service for a channel.
@@ -96,12 +96,12 @@ impl Connector {
 
     /// Returns the reason why a member rejects this node or certificate verification fails.
     pub(super) fn rejection(&self, node: NodeId) -> Option<String> {
-        self.refusals.lock().get(&node).cloned()
+        self.rejections.lock().get(&node).cloned()
     }
 
     /// Records a rejection, and logs it when it starts or its reason changes.
     pub(super) fn record_rejection(&self, node: NodeId, reason: Option<&str>) {
-        let mut rejections = self.refusals.lock();
+        let mut rejections = self.rejections.lock();
         let before = match reason {
             Some(reason) => rejections.insert(node, reason.to_owned()),
             None => rejections.remove(&node),

@@ -47,10 +47,10 @@ type Channels = BTreeMap<(NodeId, String, Lane), Channel>;
 /// The provider of channels to members. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
-    pub(crate) pass: PeerCredentials,
+    pub(crate) credentials: PeerCredentials,
     pub(super) pre_votes: PreVotes,
     connector: Connector,
-    detours: Arc<BTreeMap<NodeId, String>>,
+    address_overrides: Arc<BTreeMap<NodeId, String>>,
     /// The latest address of each member. openraft keeps using its existing clients when a member's address changes.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
     channels: Arc<Mutex<Channels>>,
@@ -63,10 +63,10 @@ impl Dialer {
         address_overrides: BTreeMap<NodeId, String>,
     ) -> Self {
         Self {
-            pass: credentials,
+            credentials,
             pre_votes: PreVotes::default(),
             connector: Connector::new(tls),
-            detours: Arc::new(address_overrides),
+            address_overrides: Arc::new(address_overrides),
             addresses: Arc::default(),
             channels: Arc::default(),
         }
@@ -125,7 +125,7 @@ impl Dialer {
     /// Returns the earlier of the expiration times of this node's certificate and its CA certificate, in seconds since
     /// the Unix epoch.
     pub(crate) fn certificate_expiry(&self) -> Option<u64> {
-        self.tls()?.expiries().iter().map(|expiry| expiry.ends).min()
+        self.tls()?.expiries().iter().map(|expiry| expiry.expires_at).min()
     }
 
     /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
@@ -152,7 +152,7 @@ impl Dialer {
     }
 
     fn endpoint(&self, to: NodeId, addr: &str) -> Result<Endpoint, Status> {
-        let addr = self.detours.get(&to).map_or(addr, String::as_str);
+        let addr = self.address_overrides.get(&to).map_or(addr, String::as_str);
         let bad = |error: tonic::transport::Error| Status::unavailable(format!("failed to connect to {addr}: {error}"));
         // The connector handles TLS, because a channel would keep using its initial certificates.
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(bad)?;

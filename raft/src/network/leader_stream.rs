@@ -51,7 +51,7 @@ impl Routes {
     /// Sends a reply to its node. The reply is dropped if the node is not connected or its queue is full.
     pub(crate) fn send(&self, reply: &Reply) {
         let routes = self.0.lock();
-        if let Some(route) = routes.get(&reply.who.node.0) {
+        if let Some(route) = routes.get(&reply.lease_id.node.0) {
             let _ = route.try_send(reply.into());
         }
     }
@@ -66,7 +66,7 @@ pub(crate) struct LeaderConnection {
     /// The sender for outgoing contacts. It is set while a connection is open or being opened.
     outgoing: Arc<Mutex<Option<mpsc::Sender<peer::Contact>>>>,
     /// A channel that is notified of each new connection, and when this node becomes the leader.
-    renewed: watch::Sender<()>,
+    reconnects: watch::Sender<()>,
 }
 
 impl LeaderConnection {
@@ -86,7 +86,7 @@ impl LeaderConnection {
     /// Returns a receiver that is notified whenever the route to the leader changes. Earlier messages might have been
     /// lost.
     pub(crate) fn watch_reconnects(&self) -> watch::Receiver<()> {
-        self.renewed.subscribe()
+        self.reconnects.subscribe()
     }
 
     /// Sends a contact to the leader. The contact is dropped if there is no connection.
@@ -106,9 +106,9 @@ impl LeaderConnection {
         loop {
             let Leadership { leader, is_leader, .. } = *leadership.borrow_and_update();
             if is_leader {
-                self.renewed.send_replace(());
+                self.reconnects.send_replace(());
             }
-            let leader = leader.filter(|&leader| leader != dialer.pass.node());
+            let leader = leader.filter(|&leader| leader != dialer.credentials.node());
             let streaming = async {
                 match leader {
                     Some(leader) => self.run_stream(&dialer, leader, &find, &on_reply).await,
@@ -140,11 +140,11 @@ impl LeaderConnection {
         *self.outgoing.lock() = Some(sender);
         let client = LedgerClient::new(dialer.persistent(leader, &address, Lane::Ledger)?);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let request = dialer.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
+        let request = dialer.credentials.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
         let opened =
             tokio::time::timeout(dialer.round_trips().timeout(leader, OPEN_TIMEOUT), client.talk(request)).await;
         let mut replies = opened.map_err(|_| Status::deadline_exceeded("the leader did not respond"))??.into_inner();
-        self.renewed.send_replace(());
+        self.reconnects.send_replace(());
         while let Some(reply) = replies.message().await? {
             on_reply(Reply::try_from(reply).map_err(|error| Status::invalid_argument(error.to_string()))?);
         }
@@ -163,7 +163,7 @@ pub(crate) async fn propose(
     let mut client = LedgerClient::new(dialer.persistent(leader, address, Lane::Ledger).map_err(no_leader)?);
     let entry = ledger::entry::Entry { proposer_term: 0, stamp: ledger::time::Stamp(0), ops };
     let proposal = peer::Proposal { entry: proto::encode(&entry) };
-    let request = dialer.pass.sign(Request::new(proposal), leader, None);
+    let request = dialer.credentials.sign(Request::new(proposal), leader, None);
     let response = tokio::time::timeout(PROPOSE_TIMEOUT, client.propose(request)).await;
     let response = match response.map_err(|_| ProposeError::Indeterminate)? {
         Ok(response) => response.into_inner(),
@@ -179,7 +179,7 @@ pub(crate) async fn propose(
 /// Requests the read index from the leader. A ledger copy must have applied this index to serve a linearizable read.
 pub(crate) async fn read_index(dialer: &Dialer, leader: NodeId, address: &str) -> Result<u64, Status> {
     let mut client = LedgerClient::new(dialer.persistent(leader, address, Lane::Ledger)?);
-    let request = dialer.pass.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
+    let request = dialer.credentials.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
     Ok(client.read_index(request).await?.into_inner().index)
 }
 
@@ -190,20 +190,20 @@ impl peer::ledger_server::Ledger for PeerService {
     type TalkStream = Replies;
 
     async fn talk(&self, request: Request<Streaming<peer::Contact>>) -> Result<Response<Replies>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         let leader_inbox = self.leader_inbox.get().filter(|leader_inbox| leader_inbox.is_leader());
         let leader_inbox = leader_inbox.ok_or_else(|| Status::unavailable("this node is not the leader"))?.clone();
         let replies = leader_inbox.routes().open(from);
         let mut contacts = request.into_inner();
-        let credentials = self.pass.clone();
+        let credentials = self.credentials.clone();
         tokio::spawn(async move {
             while let Ok(Some(contact)) = contacts.message().await {
                 let reason = match NodeMessage::try_from(contact) {
-                    Ok(contact) if contact.who.node.0 == from => {
+                    Ok(contact) if contact.lease_id.node.0 == from => {
                         leader_inbox.contact(contact);
                         continue;
                     }
-                    Ok(contact) => format!("node {from} sent a message on behalf of node {}", contact.who.node.0),
+                    Ok(contact) => format!("node {from} sent a message on behalf of node {}", contact.lease_id.node.0),
                     Err(error) => format!("node {from}: {error}"),
                 };
                 return credentials.log_rejection(&reason);
@@ -213,7 +213,7 @@ impl peer::ledger_server::Ledger for PeerService {
     }
 
     async fn propose(&self, request: Request<peer::Proposal>) -> Result<Response<peer::Outcomes>, Status> {
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         let leader_inbox =
             self.leader_inbox.get().ok_or_else(|| Status::failed_precondition("this node is not the leader"))?;
         let entry = proto::decode(&request.into_inner().entry);
@@ -232,7 +232,7 @@ impl peer::ledger_server::Ledger for PeerService {
         &self,
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         let index = PeerService::read_index(self).await;
         let index = index.ok_or_else(|| Status::failed_precondition("this node is not the leader"))?;
         if !self.is_member(from) {
@@ -242,8 +242,8 @@ impl peer::ledger_server::Ledger for PeerService {
     }
 
     async fn fetch(&self, request: Request<peer::FetchRequest>) -> Result<Response<peer::FetchResponse>, Status> {
-        self.pass.check(&request)?;
-        let source = self.shelf.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
+        self.credentials.check(&request)?;
+        let source = self.response_source.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
         let name = request.into_inner().name.try_into();
         let name = name.map_err(|_| Status::invalid_argument("the name must be 16 bytes long"))?;
         Ok(Response::new(peer::FetchResponse { kept: source.fetch(name).await }))

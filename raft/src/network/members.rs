@@ -31,7 +31,7 @@ pub(crate) async fn adopt(
 ) -> Result<([u8; 16], u32), Status> {
     let mut client = MembersClient::new(dialer.connect(node, addr).await?);
     let request = peer::AdoptRequest { cluster_id: cluster.to_vec(), node_id: node };
-    let request = dialer.pass.add_replaced_header(dialer.pass.sign(Request::new(request), node, None));
+    let request = dialer.credentials.add_replaced_header(dialer.credentials.sign(Request::new(request), node, None));
     let response = client.adopt(request).await?.into_inner();
     let store_uuid =
         response.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
@@ -41,7 +41,7 @@ pub(crate) async fn adopt(
 /// Sends a small request on a persistent channel. It is a status request because every release serves that.
 pub(crate) async fn ping(dialer: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
     let mut client = MembersClient::new(dialer.persistent(node, addr, lane)?);
-    let request = dialer.pass.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
+    let request = dialer.credentials.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
     client.status(request).await.map(drop)
 }
 
@@ -53,7 +53,7 @@ pub(crate) async fn status(
     thorough: bool,
 ) -> Result<peer::StatusResponse, Status> {
     let mut client = MembersClient::new(dialer.connect(node, addr).await?);
-    let request = dialer.pass.sign(Request::new(peer::StatusRequest { thorough }), node, None);
+    let request = dialer.credentials.sign(Request::new(peer::StatusRequest { thorough }), node, None);
     Ok(client.status(request).await?.into_inner())
 }
 
@@ -79,8 +79,8 @@ impl PeerService {
             form: digest_format,
             damaged,
             wall_us: base::clock::wall_us(),
-            certificate_ends: self.dial.certificate_expiry().unwrap_or(0),
-            process: self.pass.process().to_vec(),
+            certificate_ends: self.dialer.certificate_expiry().unwrap_or(0),
+            process: self.credentials.process().to_vec(),
         }
     }
 }
@@ -93,7 +93,7 @@ pub(crate) enum ChangeResult {
     /// The request did not reach the leader. The value is the current leader, if known.
     NotLeader(Option<NodeId>),
     /// The change was rejected.
-    Refused(String),
+    Rejected(String),
     /// The change might or might not take effect.
     Unknown(String),
 }
@@ -105,12 +105,12 @@ pub(crate) async fn change(dialer: &Dialer, leader: NodeId, addr: &str, change: 
         Err(_) => return ChangeResult::NotLeader(None),
     };
     let request = peer::ChangeRequest { change: Some(change) };
-    let request = dialer.pass.sign(Request::new(request), leader, None);
+    let request = dialer.credentials.sign(Request::new(request), leader, None);
     match tokio::time::timeout(CHANGE_TIMEOUT, MembersClient::new(channel).change(request)).await {
         Ok(Ok(response)) => ChangeResult::Done(response.into_inner().index),
         Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => ChangeResult::NotLeader(None),
         Ok(Err(status)) if status.code() == tonic::Code::InvalidArgument => {
-            ChangeResult::Refused(status.message().to_owned())
+            ChangeResult::Rejected(status.message().to_owned())
         }
         Ok(Err(status)) => ChangeResult::Unknown(status.message().to_owned()),
         Err(_) => ChangeResult::Unknown("the request to the leader timed out".to_owned()),
@@ -132,14 +132,14 @@ impl PeerService {
         let is_settled = |now: &openraft::RaftMetrics<TypeConfig>| now.last_applied >= *now.membership_config.log_id();
         let _ = self.raft.wait(Some(CHANGE_TIMEOUT / 4)).metrics(is_settled, "the last change is in effect").await;
         let voters = match change {
-            Change::Promote(node) => Some(VoterChange::More(node)),
-            Change::Demote(node) | Change::Remove(node) if self.is_voter(node) => Some(VoterChange::Less(node)),
+            Change::Promote(node) => Some(VoterChange::Add(node)),
+            Change::Demote(node) | Change::Remove(node) if self.is_voter(node) => Some(VoterChange::Remove(node)),
             Change::Learn(_) | Change::TransferTo(_) | Change::Demote(_) | Change::Remove(_) => None,
         };
         if let Some(voters) = voters
             && let Some(reason) = self.check_quorum(voters).await
         {
-            return ChangeResult::Refused(reason);
+            return ChangeResult::Rejected(reason);
         }
         let written = match change {
             Change::Learn(member) => return self.add_learner(member).await,
@@ -165,35 +165,35 @@ impl PeerService {
     }
 
     async fn add_learner(&self, member: peer::Member) -> ChangeResult {
-        let Some(cluster) = self.pass.cluster().get() else {
-            return ChangeResult::Refused(
+        let Some(cluster) = self.credentials.cluster().get() else {
+            return ChangeResult::Rejected(
                 "The cluster has not been formed yet. Start all initial members and try again.".to_owned(),
             );
         };
         let metrics = self.raft.metrics().borrow_watched().clone();
-        if metrics.current_leader != Some(self.pass.node()) {
+        if metrics.current_leader != Some(self.credentials.node()) {
             return ChangeResult::NotLeader(metrics.current_leader);
         }
         let known = metrics.membership_config.membership().get_node(&member.id).cloned();
         if known.is_none() && self.applier.with_machine(|machine| machine.is_known_node(member.id)) {
-            return ChangeResult::Refused(format!(
+            return ChangeResult::Rejected(format!(
                 "Node ID {} has been used before and cannot be reused. Give the node a new ID.",
                 member.id
             ));
         }
-        let (store_uuid, level) = match adopt(&self.dial, member.id, &member.addr, cluster).await {
+        let (store_uuid, level) = match adopt(&self.dialer, member.id, &member.addr, cluster).await {
             Ok(adopted) => adopted,
-            Err(status) => return ChangeResult::Refused(format!("{}: {}", member.addr, status.message())),
+            Err(status) => return ChangeResult::Rejected(format!("{}: {}", member.addr, status.message())),
         };
         if known.as_ref().is_some_and(|known| known.store_uuid != store_uuid) {
-            return ChangeResult::Refused(format!(
+            return ChangeResult::Rejected(format!(
                 "Node {} is already a member, but with a different data directory. Add this node with a new ID.",
                 member.id
             ));
         }
         let (_, group) = self.applier.with_machine(Machine::levels);
         if level < group {
-            return ChangeResult::Refused(format!(
+            return ChangeResult::Rejected(format!(
                 "Node {} runs a release that supports feature level {level}, but the cluster is at level {group}. \
                  Upgrade the node first.",
                 member.id
@@ -208,7 +208,7 @@ impl PeerService {
         let moved = ChangeMembers::SetNodes(BTreeMap::from([(member.id, node)]));
         let moved = to_change_result(self.raft.change_membership(moved, true).await);
         if matches!(moved, ChangeResult::Done(_)) {
-            self.dial.record_address(member.id, &addr);
+            self.dialer.record_address(member.id, &addr);
         }
         moved
     }
@@ -216,7 +216,7 @@ impl PeerService {
     async fn remove(&self, node: NodeId) -> ChangeResult {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         if membership.get_node(&node).is_none() {
-            return ChangeResult::Refused(format!(
+            return ChangeResult::Rejected(format!(
                 "Node {node} is not a member of the cluster. Run `gateway cluster status` to list the members."
             ));
         }
@@ -230,11 +230,11 @@ impl PeerService {
 
     async fn transfer_to(&self, node: NodeId) -> ChangeResult {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        if metrics.current_leader != Some(self.pass.node()) {
+        if metrics.current_leader != Some(self.credentials.node()) {
             return ChangeResult::NotLeader(metrics.current_leader);
         }
         if !self.is_voter(node) {
-            return ChangeResult::Refused(format!("Node {node} is not a voter, so it cannot become the leader."));
+            return ChangeResult::Rejected(format!("Node {node} is not a voter, so it cannot become the leader."));
         }
         if let Err(error) = self.raft.trigger().transfer_leader(node).await {
             return ChangeResult::Unknown(error.to_string());
@@ -260,13 +260,13 @@ fn to_change_result(
             ChangeResult::NotLeader(forward.leader_id)
         }
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))) => {
-            ChangeResult::Refused(
+            ChangeResult::Rejected(
                 "Another membership change is still in progress. Run `gateway cluster status` to see which node it is \
                  waiting for."
                     .into(),
             )
         }
-        Err(RaftError::APIError(error)) => ChangeResult::Refused(error.to_string()),
+        Err(RaftError::APIError(error)) => ChangeResult::Rejected(error.to_string()),
         Err(error) => ChangeResult::Unknown(error.to_string()),
     }
 }
@@ -274,43 +274,43 @@ fn to_change_result(
 #[tonic::async_trait]
 impl peer::members_server::Members for PeerService {
     async fn adopt(&self, request: Request<peer::AdoptRequest>) -> Result<Response<peer::AdoptResponse>, Status> {
-        let from = self.pass.check_before_join(&request)?;
+        let from = self.credentials.check_before_join(&request)?;
         let replaced = PeerCredentials::parse_replaced_header(&request);
         let request = request.into_inner();
         let cluster: [u8; 16] = request
             .cluster_id
             .try_into()
             .map_err(|_| Status::invalid_argument("the cluster ID must be 16 bytes long"))?;
-        match self.pass.cluster().get() {
+        match self.credentials.cluster().get() {
             Some(ours) if ours != cluster => {
                 let ours = hex::encode(ours);
-                let own_id = self.pass.node();
+                let own_id = self.credentials.node();
                 let reason = format!(
                     "node {own_id} already belongs to cluster {ours}; node {from} lost its data, so remove it and add \
                      it again with a new ID"
                 );
-                return Err(self.pass.reject(&reason));
+                return Err(self.credentials.reject(&reason));
             }
             Some(_) => {}
             None => {
                 let identity = identity::Identity {
                     cluster_id: cluster,
-                    node_id: self.pass.node(),
-                    store_uuid: self.pass.store(),
+                    node_id: self.credentials.node(),
+                    store_uuid: self.credentials.store(),
                 };
                 let path = self.data_dir.join(identity::FILE);
-                let known = self.pass.replaced_clusters().add(&self.data_dir, &replaced.all());
+                let known = self.credentials.replaced_clusters().add(&self.data_dir, &replaced.all());
                 let written = known.and_then(|()| jobs::blocking::in_place(|| identity.write(&path)));
                 written.map_err(|error| Status::internal(error.to_string()))?;
-                self.pass.cluster().set(cluster);
+                self.credentials.cluster().set(cluster);
             }
         }
         let (level, _) = self.applier.with_machine(Machine::levels);
-        Ok(Response::new(peer::AdoptResponse { store_uuid: self.pass.store().to_vec(), level }))
+        Ok(Response::new(peer::AdoptResponse { store_uuid: self.credentials.store().to_vec(), level }))
     }
 
     async fn change(&self, request: Request<peer::ChangeRequest>) -> Result<Response<peer::ChangeResponse>, Status> {
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         let change = request
             .into_inner()
             .change
@@ -318,13 +318,13 @@ impl peer::members_server::Members for PeerService {
         match self.apply_change(change).await {
             ChangeResult::Done(index) => Ok(Response::new(peer::ChangeResponse { index })),
             ChangeResult::NotLeader(_) => Err(Status::failed_precondition("this node is not the leader")),
-            ChangeResult::Refused(reason) => Err(Status::invalid_argument(reason)),
+            ChangeResult::Rejected(reason) => Err(Status::invalid_argument(reason)),
             ChangeResult::Unknown(reason) => Err(Status::unknown(reason)),
         }
     }
 
     async fn status(&self, request: Request<peer::StatusRequest>) -> Result<Response<peer::StatusResponse>, Status> {
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         Ok(Response::new(self.local_status(request.into_inner().thorough)))
     }
 
@@ -346,8 +346,8 @@ pub(crate) async fn adopt_all(
     let mut nodes = BTreeMap::new();
     let mut absent = None;
     for (id, addr) in members {
-        let adopted = match *id == dialer.pass.node() {
-            true => Ok(dialer.pass.store()),
+        let adopted = match *id == dialer.credentials.node() {
+            true => Ok(dialer.credentials.store()),
             false => adopt(dialer, *id, addr, cluster).await.map(|(store_uuid, _)| store_uuid),
         };
         match adopted {

@@ -47,7 +47,7 @@ pub(crate) struct PeerCredentials {
     logged: Arc<Mutex<BTreeSet<String>>>,
     /// Whether this node is bootstrapping a cluster. In that state, it has generated a cluster ID but is not yet a
     /// member of any cluster.
-    founds: Arc<AtomicBool>,
+    is_bootstrapping: Arc<AtomicBool>,
     replaced: ReplacedClusters,
 }
 
@@ -59,7 +59,7 @@ impl PeerCredentials {
         // Without a random ID, a process that runs on a copy of the data cannot be detected. That only weakens a safety
         // check, so the error is ignored.
         let process = crate::group::start::random().unwrap_or_default();
-        Self { node, store, process, cluster, fault, tls, logged, founds: is_bootstrapping, replaced }
+        Self { node, store, process, cluster, fault, tls, logged, is_bootstrapping, replaced }
     }
 
     /// Sets the list of clusters that this node's cluster has replaced.
@@ -98,7 +98,7 @@ impl PeerCredentials {
 
     /// Records whether this node is bootstrapping a cluster.
     pub(crate) fn set_bootstrapping(&self, is_bootstrapping: bool) {
-        self.founds.store(is_bootstrapping, Ordering::Release);
+        self.is_bootstrapping.store(is_bootstrapping, Ordering::Release);
     }
 
     pub(crate) fn node(&self) -> NodeId {
@@ -208,7 +208,7 @@ impl PeerCredentials {
             let reason =
                 format!("node {} lost its data; remove it from the cluster and add it again with a new ID", self.node);
             // If this node is not in a cluster yet, a peer can know it by another store only because it lost its data.
-            if self.cluster.get().is_none() || self.founds.load(Ordering::Acquire) {
+            if self.cluster.get().is_none() || self.is_bootstrapping.load(Ordering::Acquire) {
                 self.fault.raise(reason.clone());
             }
             return Err(reason);

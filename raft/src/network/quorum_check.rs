@@ -20,9 +20,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VoterChange {
     /// The given node becomes a voter.
-    More(NodeId),
+    Add(NodeId),
     /// The given node stops being a voter.
-    Less(NodeId),
+    Remove(NodeId),
 }
 
 impl PeerService {
@@ -30,16 +30,18 @@ impl PeerService {
     pub(super) async fn check_quorum(&self, change: VoterChange) -> Option<String> {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         let changed = match change {
-            VoterChange::More(node) | VoterChange::Less(node) => node,
+            VoterChange::Add(node) | VoterChange::Remove(node) => node,
         };
         let mut nodes: BTreeSet<NodeId> = membership.voter_ids().collect();
         nodes.insert(changed);
         let responses = nodes.into_iter().map(|id| {
             let addr = membership.get_node(&id).map(|node| node.addr.clone());
             async move {
-                let Some(addr) = addr.filter(|_| id != self.pass.node()) else { return (id, id == self.pass.node()) };
-                let response = members::status(&self.dial, id, &addr, false);
-                let timeout = self.dial.round_trips().timeout(id, RESPONSE_TIMEOUT);
+                let Some(addr) = addr.filter(|_| id != self.credentials.node()) else {
+                    return (id, id == self.credentials.node());
+                };
+                let response = members::status(&self.dialer, id, &addr, false);
+                let timeout = self.dialer.round_trips().timeout(id, RESPONSE_TIMEOUT);
                 (id, tokio::time::timeout(timeout, response).await.is_ok_and(|response| response.is_ok()))
             }
         });
@@ -49,7 +51,7 @@ impl PeerService {
 
 /// Returns the reason to reject a change, given whether each voter and the affected node responded.
 fn rejection_reason(change: VoterChange, responses: &[(NodeId, bool)]) -> Option<String> {
-    let remain = responses.iter().filter(|(id, _)| change != VoterChange::Less(*id));
+    let remain = responses.iter().filter(|(id, _)| change != VoterChange::Remove(*id));
     let unresponsive: Vec<String> =
         remain.clone().filter(|(_, responded)| !responded).map(|(id, _)| id.to_string()).collect();
     if unresponsive.is_empty() {
@@ -59,19 +61,19 @@ fn rejection_reason(change: VoterChange, responses: &[(NodeId, bool)]) -> Option
     let has_majority = 2 * (remain.clone().count() - unresponsive.len()) > remain.count();
     match change {
         // Removing a dead node is an improvement, as long as the remaining voters have a responsive majority.
-        VoterChange::Less(removed) if has_majority && responses.contains(&(removed, false)) => None,
-        VoterChange::Less(removed) if has_majority => Some(format!(
+        VoterChange::Remove(removed) if has_majority && responses.contains(&(removed, false)) => None,
+        VoterChange::Remove(removed) if has_majority => Some(format!(
             "Node {removed} is healthy and cannot be removed while another voter is unresponsive ({nodes}). Start or \
                  remove the unresponsive node first."
         )),
-        VoterChange::Less(removed) => Some(format!(
+        VoterChange::Remove(removed) => Some(format!(
             "Removing node {removed} would leave the cluster without a majority, because other voters are \
                  unresponsive ({nodes}). Start them first."
         )),
-        VoterChange::More(new) if unresponsive == [new.to_string()] => {
+        VoterChange::Add(new) if unresponsive == [new.to_string()] => {
             Some(format!("Cannot make {nodes} a voter because it is not responding. Start it and try again."))
         }
-        VoterChange::More(new) => Some(format!(
+        VoterChange::Add(new) => Some(format!(
             "Node {new} cannot become a voter while another voter is unresponsive ({nodes}). Start or remove the \
                  unresponsive node first."
         )),
@@ -88,16 +90,16 @@ mod tests {
             (1..=of).map(|id| (id, !silent.contains(&id))).collect()
         };
         for (change, silent, of, may) in [
-            (VoterChange::Less(3), &[][..], 3, true),
-            (VoterChange::Less(2), &[2], 3, true),
-            (VoterChange::Less(3), &[2], 3, false),
-            (VoterChange::Less(2), &[2, 3], 5, true),
-            (VoterChange::Less(1), &[2], 5, false),
-            (VoterChange::Less(2), &[2, 3], 4, true),
-            (VoterChange::Less(2), &[2, 3], 3, false),
-            (VoterChange::More(4), &[], 4, true),
-            (VoterChange::More(4), &[4], 4, false),
-            (VoterChange::More(4), &[2], 4, false),
+            (VoterChange::Remove(3), &[][..], 3, true),
+            (VoterChange::Remove(2), &[2], 3, true),
+            (VoterChange::Remove(3), &[2], 3, false),
+            (VoterChange::Remove(2), &[2, 3], 5, true),
+            (VoterChange::Remove(1), &[2], 5, false),
+            (VoterChange::Remove(2), &[2, 3], 4, true),
+            (VoterChange::Remove(2), &[2, 3], 3, false),
+            (VoterChange::Add(4), &[], 4, true),
+            (VoterChange::Add(4), &[4], 4, false),
+            (VoterChange::Add(4), &[2], 4, false),
         ] {
             let objection = rejection_reason(change, &there(silent, of));
             assert_eq!(objection.is_none(), may, "{change:?} with {silent:?} of {of} silent: {objection:?}");

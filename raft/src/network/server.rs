@@ -34,17 +34,17 @@ pub(crate) struct PeerListener {
 /// The handler for requests from peers.
 #[derive(Debug)]
 pub(crate) struct PeerService {
-    pub(crate) pass: PeerCredentials,
+    pub(crate) credentials: PeerCredentials,
     pub(crate) raft: Raft<TypeConfig, Applier>,
     pub(crate) applier: Applier,
     /// The leader loop's inbox, which is set once the loop is running.
     pub(crate) leader_inbox: OnceLock<LeaderInbox>,
     /// The source of the stored responses that peers can fetch.
-    pub(crate) shelf: OnceLock<Arc<dyn ResponseSource>>,
+    pub(crate) response_source: OnceLock<Arc<dyn ResponseSource>>,
     /// The settings that this node shares with its peers.
     pub(crate) settings: OnceLock<Arc<dyn Settings>>,
     pub(crate) data_dir: std::path::PathBuf,
-    pub(crate) dial: super::Dialer,
+    pub(crate) dialer: super::Dialer,
 }
 
 impl PeerService {
@@ -82,7 +82,7 @@ pub(crate) async fn serve(
         .prepare();
     let PeerListener { listener, tls } = listening;
     tokio::select! {
-        () = accept::serve(listener, tls, routes, service.pass.clone()) => {}
+        () = accept::serve(listener, tls, routes, service.credentials.clone()) => {}
         _ = stop.wait_for(|stop| *stop) => {}
     }
 }
@@ -101,9 +101,9 @@ impl peer::raft_server::Raft for PeerService {
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<AppendResponses>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         // An invalid message ends the stream. The leader then opens a new stream.
-        let credentials = self.pass.clone();
+        let credentials = self.credentials.clone();
         let readable = move |message: Result<peer::AppendRequest, Status>| {
             let read = message.and_then(wire::decode_append);
             if let Err(status) = &read
@@ -125,7 +125,7 @@ impl peer::raft_server::Raft for PeerService {
     }
 
     async fn heartbeat(&self, request: Request<peer::AppendRequest>) -> Result<Response<peer::AppendResponse>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         let request = wire::decode_append(request.into_inner())?;
         let prev = request.prev_log_id;
         let term = request.vote.leader_id.term;
@@ -137,7 +137,8 @@ impl peer::raft_server::Raft for PeerService {
                 Err(openraft::raft::StreamAppendError::Conflict(prev))
             }
             AppendEntriesResponse::HigherVote(vote) => {
-                self.pass.log_rejection(&format!("node {from} claims to be the leader for the outdated term {term}"));
+                self.credentials
+                    .log_rejection(&format!("node {from} claims to be the leader for the outdated term {term}"));
                 Err(openraft::raft::StreamAppendError::HigherVote(vote))
             }
         };
@@ -145,18 +146,18 @@ impl peer::raft_server::Raft for PeerService {
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         let vote_request = wire::decode_vote_request(request.into_inner())?;
         let voted = self.raft.vote(vote_request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
     async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Result<Response<peer::VoteResponse>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         let vote_request = wire::decode_vote_request(request.into_inner())?;
-        let round_trip = self.dial.round_trips().latest(from).unwrap_or_default();
+        let round_trip = self.dialer.round_trips().latest(from).unwrap_or_default();
         let mut voted = self.raft.pre_vote(vote_request.clone()).await.map_err(stopped_status)?;
-        voted.vote_granted &= !self.dial.pre_votes.wins_tie(&vote_request, round_trip);
+        voted.vote_granted &= !self.dialer.pre_votes.wins_tie(&vote_request, round_trip);
         Ok(Response::new(wire::encode_vote_response(&voted)))
     }
 
@@ -165,7 +166,7 @@ impl peer::raft_server::Raft for PeerService {
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> Result<Response<peer::SnapshotResponse>, Status> {
         use peer::snapshot_chunk::Part;
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         let mut chunks = request.into_inner();
         let head = chunks.message().await?.and_then(|chunk| chunk.part);
         let Some(Part::Head(head)) = head else {
@@ -198,7 +199,7 @@ impl peer::raft_server::Raft for PeerService {
         &self,
         request: Request<peer::TransferRequest>,
     ) -> Result<Response<peer::TransferResponse>, Status> {
-        self.pass.check(&request)?;
+        self.credentials.check(&request)?;
         let request = wire::decode_transfer(request.into_inner())?;
         let response = self.raft.handle_transfer_leader(request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::encode_transfer_response(&response)))

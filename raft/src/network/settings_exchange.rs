@@ -54,14 +54,14 @@ pub struct KnownSetting {
     /// The version that the node has.
     pub version: Version,
     /// Whether the node's own configuration overrides this setting.
-    pub is_overruled: bool,
+    pub is_overridden: bool,
 }
 
 /// A message that two nodes exchange to synchronize their settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettingsMessage {
     /// The settings that the recipient lacks.
-    pub given: Vec<Setting>,
+    pub updates: Vec<Setting>,
     /// The names and versions of all settings that the sender has.
     pub known: Vec<KnownSetting>,
 }
@@ -72,15 +72,15 @@ impl SettingsMessage {
     pub fn request(name: &str, body: Vec<u8>) -> Self {
         let version = Version::default();
         Self {
-            given: Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.to_owned(), version, body })),
-            known: vec![KnownSetting { name: name.to_owned(), version, is_overruled: false }],
+            updates: Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.to_owned(), version, body })),
+            known: vec![KnownSetting { name: name.to_owned(), version, is_overridden: false }],
         }
     }
 
     /// Builds the response to a call. Even an empty body is sent, because it confirms that the call was handled.
     #[must_use]
     pub fn response(name: &str, body: Vec<u8>) -> Self {
-        Self { given: vec![Setting { name: name.to_owned(), version: Version::default(), body }], known: Vec::new() }
+        Self { updates: vec![Setting { name: name.to_owned(), version: Version::default(), body }], known: Vec::new() }
     }
 
     /// Returns the name of the call, assuming that this message is a request.
@@ -92,7 +92,7 @@ impl SettingsMessage {
     /// Returns the body of the call `name`. A response has none if the node's release does not support the call.
     #[must_use]
     pub fn into_body(self, name: &str) -> Option<Vec<u8>> {
-        self.given.into_iter().find(|given| given.name == name).map(|given| given.body)
+        self.updates.into_iter().find(|given| given.name == name).map(|given| given.body)
     }
 }
 
@@ -145,12 +145,12 @@ impl Participant {
         Box::pin(async move {
             let address = self.member_address(node).ok_or(ExchangeError::NotMember)?;
             let call = async {
-                let client = MembersClient::new(self.dial().persistent(node, &address, Lane::Exchange)?);
+                let client = MembersClient::new(self.dialer().persistent(node, &address, Lane::Exchange)?);
                 let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
-                let request = self.dial().pass.sign(Request::new(peer::Settings::from(message)), node, None);
+                let request = self.dialer().credentials.sign(Request::new(peer::Settings::from(message)), node, None);
                 Ok(client.exchange(request).await?.into_inner())
             };
-            match tokio::time::timeout(self.dial().round_trips().timeout(node, timeout), call).await {
+            match tokio::time::timeout(self.dialer().round_trips().timeout(node, timeout), call).await {
                 Ok(Ok(response)) => Ok(response.into()),
                 Ok(Err(status)) => Err(exchange_error(&status)),
                 Err(_) => Err(ExchangeError::TimedOut),
@@ -173,9 +173,9 @@ impl PeerService {
         &self,
         request: Request<peer::Settings>,
     ) -> Result<Response<peer::Settings>, Status> {
-        let from = self.pass.check(&request)?;
+        let from = self.credentials.check(&request)?;
         if !self.is_member(from) {
-            return Err(self.pass.reject(&format!("node {from} is not a cluster member")));
+            return Err(self.credentials.reject(&format!("node {from} is not a cluster member")));
         }
         let settings: &Arc<dyn Settings> =
             self.settings.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
@@ -206,15 +206,15 @@ impl From<peer::Settings> for SettingsMessage {
         let known = settings.known.into_iter().map(|known| KnownSetting {
             name: known.name,
             version: known.version.unwrap_or_default().into(),
-            is_overruled: known.overruled,
+            is_overridden: known.overruled,
         });
-        Self { given: given.collect(), known: known.collect() }
+        Self { updates: given.collect(), known: known.collect() }
     }
 }
 
 impl From<SettingsMessage> for peer::Settings {
     fn from(message: SettingsMessage) -> Self {
-        let given = message.given.into_iter().map(|setting| peer::Setting {
+        let given = message.updates.into_iter().map(|setting| peer::Setting {
             name: setting.name,
             version: Some(setting.version.into()),
             body: setting.body,
@@ -222,7 +222,7 @@ impl From<SettingsMessage> for peer::Settings {
         let known = message.known.into_iter().map(|known| peer::KnownSetting {
             name: known.name,
             version: Some(known.version.into()),
-            overruled: known.is_overruled,
+            overruled: known.is_overridden,
         });
         Self { given: given.collect(), known: known.collect() }
     }
@@ -273,8 +273,8 @@ mod tests {
     fn a_sent_setting_arrives_and_its_body_is_never_shown() {
         let version = Version { number: 7, node: 2 };
         let message = SettingsMessage {
-            given: vec![Setting { name: "m".into(), version, body: b"hunter2".to_vec() }],
-            known: vec![KnownSetting { name: "n".into(), version, is_overruled: true }],
+            updates: vec![Setting { name: "m".into(), version, body: b"hunter2".to_vec() }],
+            known: vec![KnownSetting { name: "n".into(), version, is_overridden: true }],
         };
         assert_eq!(SettingsMessage::from(peer::Settings::from(message.clone())), message);
         assert!(!format!("{message:?}").contains("104, 117"), "{message:?}");

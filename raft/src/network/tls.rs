@@ -54,7 +54,7 @@ pub struct CertExpiry {
     /// The path of the file.
     pub file: PathBuf,
     /// The expiration time, in seconds since the Unix epoch.
-    pub ends: u64,
+    pub expires_at: u64,
 }
 
 /// The raw contents of a node's PEM files.
@@ -83,7 +83,7 @@ impl Pem {
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<TlsFiles>,
-    held: Arc<RwLock<Arc<MatchingFiles>>>,
+    current: Arc<RwLock<Arc<MatchingFiles>>>,
 }
 
 impl std::fmt::Debug for Tls {
@@ -96,7 +96,7 @@ impl Tls {
     /// Reads the PEM files and builds the TLS configuration.
     pub(crate) fn read(files: &TlsFiles) -> Result<Self, Problem> {
         let held = MatchingFiles::from_pem(files, Pem::read(files)?)?;
-        Ok(Self { files: Arc::new(files.clone()), held: Arc::new(RwLock::new(Arc::new(held))) })
+        Ok(Self { files: Arc::new(files.clone()), current: Arc::new(RwLock::new(Arc::new(held))) })
     }
 
     pub(crate) fn files(&self) -> &Arc<TlsFiles> {
@@ -112,7 +112,7 @@ impl Tls {
     pub(crate) fn reload(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
         let held = MatchingFiles::from_pem(&self.files, pem)?;
         held.check(&self.files, node)?;
-        *self.held.write() = Arc::new(held);
+        *self.current.write() = Arc::new(held);
         Ok(())
     }
 
@@ -134,7 +134,7 @@ impl Tls {
     }
 
     fn current(&self) -> Arc<MatchingFiles> {
-        self.held.read().clone()
+        self.current.read().clone()
     }
 }
 
@@ -152,7 +152,7 @@ pub fn check_files(files: &TlsFiles, node: NodeId) -> Result<Vec<CertExpiry>, Pr
 struct MatchingFiles {
     pem: Pem,
     chain: Vec<CertificateDer<'static>>,
-    authorities: Vec<CertificateDer<'static>>,
+    ca_certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
@@ -190,7 +190,7 @@ impl MatchingFiles {
         client.alpn_protocols.push(b"h2".to_vec());
         let acceptor = TlsAcceptor::from(Arc::new(server));
         let connector = TlsConnector::from(Arc::new(client));
-        Ok(Self { pem, chain, authorities: ca_certificates, roots, acceptor, connector })
+        Ok(Self { pem, chain, ca_certificates, roots, acceptor, connector })
     }
 
     /// Checks that other nodes would accept the certificate now. It must be signed by the CA, issued for this node, and
@@ -225,9 +225,9 @@ impl MatchingFiles {
             all.iter().filter_map(|certificate| cert_validity::expires_at(certificate)).collect::<Vec<_>>()
         };
         let cert = expiry(&self.chain).into_iter().min().map(|expiry| (CERT, &files.cert, expiry));
-        let ca = expiry(&self.authorities).into_iter().max().map(|expiry| (CA, &files.ca, expiry));
+        let ca = expiry(&self.ca_certificates).into_iter().max().map(|expiry| (CA, &files.ca, expiry));
         let all = [cert, ca].into_iter().flatten();
-        all.map(|(key, file, expiry)| CertExpiry { key, file: file.clone(), ends: expiry }).collect()
+        all.map(|(key, file, expiry)| CertExpiry { key, file: file.clone(), expires_at: expiry }).collect()
     }
 }
 

@@ -80,7 +80,7 @@ impl Flusher {
     ) -> io::Result<Self> {
         let (sender, jobs) = channel();
         let dir = dir.to_owned();
-        let worker = Worker { db, file, mark, fault, stats, dir, jobs, purge_below: 0, waiting: Vec::new() };
+        let worker = Worker { db, file, ack_mark: mark, fault, stats, dir, jobs, purge_below: 0, waiting: Vec::new() };
         let thread = std::thread::Builder::new().name("raft-flush".to_owned()).spawn(move || worker.run())?;
         Ok(Self { jobs: Some(sender), thread: Some(thread) })
     }
@@ -129,7 +129,7 @@ impl SyncCallback {
 struct Worker {
     db: sled::Db,
     file: File,
-    mark: Arc<AckMark>,
+    ack_mark: Arc<AckMark>,
     fault: Fault,
     stats: Arc<FsyncStats>,
     dir: PathBuf,
@@ -154,7 +154,7 @@ impl Worker {
                 }
                 // Update the mark last, because callers wait for the steps above but not for this one.
                 if let Ok(log) = durable {
-                    self.mark.raise(log);
+                    self.ack_mark.raise(log);
                 }
             }
             self.delete_purged(if busy { DELETE_BUSY } else { DELETE_IDLE });
@@ -187,7 +187,7 @@ impl Worker {
         }
         let from = clock::boot_us();
         // Read the progress before the flush, because the flush might not cover writes that arrive while it runs.
-        let log = self.mark.log();
+        let log = self.ack_mark.log();
         let flushed = self.db.flush().map_err(io::Error::from).and_then(|_| self.sync_data());
         let took_us = clock::boot_us().saturating_sub(from);
         self.stats.sum_us.fetch_add(took_us, Ordering::Relaxed);

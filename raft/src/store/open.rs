@@ -33,7 +33,7 @@ pub(crate) enum OpenError {
     },
     /// The store is corrupt or was not written in a format that this build supports.
     #[error("the Raft log store in {} is corrupt: {reason}", path.display())]
-    Damaged {
+    Corrupt {
         /// The store's directory.
         path: PathBuf,
         /// A description of the corruption.
@@ -45,12 +45,12 @@ impl OpenError {
     pub(super) fn sled(path: &Path, error: sled::Error) -> Self {
         match error {
             sled::Error::Io(source) => Self::Io { path: path.to_owned(), source },
-            other => Self::Damaged { path: path.to_owned(), reason: other.to_string() },
+            other => Self::Corrupt { path: path.to_owned(), reason: other.to_string() },
         }
     }
 
     pub(super) fn corrupt(path: &Path, error: CorruptRecord) -> Self {
-        Self::Damaged { path: path.to_owned(), reason: error.to_string() }
+        Self::Corrupt { path: path.to_owned(), reason: error.to_string() }
     }
 }
 
@@ -108,7 +108,7 @@ fn open_sled(dir: &Path) -> Result<sled::Db, OpenError> {
     let deadline = clock::boot() + CLOSE_TIMEOUT;
     loop {
         // sled panics on some types of corruption. An error message is more useful to the operator.
-        let opened = catch_unwind(AssertUnwindSafe(|| config.open())).map_err(|_| OpenError::Damaged {
+        let opened = catch_unwind(AssertUnwindSafe(|| config.open())).map_err(|_| OpenError::Corrupt {
             path: dir.to_owned(),
             reason: "the storage engine (sled) panicked while opening it".to_owned(),
         })?;

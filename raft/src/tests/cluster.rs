@@ -18,7 +18,7 @@ pub(super) fn settings(dir: &Path, id: u64, addresses: &[SocketAddr], members: &
     let listen = addresses[id as usize - 1];
     let members = members.iter().map(|&id| (id, addresses[id as usize - 1].to_string())).collect();
     Settings {
-        peer: Some(Peer { listen, tls: None, detours: Default::default() }),
+        peer: Some(Peer { listen, tls: None, address_overrides: Default::default() }),
         members,
         snapshot_every: 50,
         keep_entries: 10,
@@ -109,7 +109,7 @@ async fn a_member_joins_is_promoted_leads_and_leaves() {
     two.remove(1).await.unwrap();
     assert_eq!(two.members().len(), 1);
     two.propose(b"after".to_vec()).await.unwrap();
-    assert!(matches!(two.remove(7).await, Err(ChangeError::Refused(_))));
+    assert!(matches!(two.remove(7).await, Err(ChangeError::Rejected(_))));
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -130,7 +130,7 @@ async fn an_empty_disk_under_a_known_id_is_rejected() {
         gone.shutdown().await;
         std::fs::remove_dir_all(dir.path().join(lost.to_string())).unwrap();
         let empty = start(settings(dir.path(), lost, &addresses, &[1, 2, 3])).await;
-        let mut fatal = empty.fatal();
+        let mut fatal = empty.watch_fatal_error();
         let why = tokio::time::timeout(SOON, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
         assert!(why.contains("lost its data") && why.contains("add it again with a new ID"), "{why}");
         leader(&groups).await;

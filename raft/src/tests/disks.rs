@@ -102,7 +102,7 @@ async fn a_failing_disk_stops_the_node_and_acknowledges_nothing() {
     group.propose(b"kept".to_vec()).await.unwrap();
     group.fault().syncs_fail.store(true, Ordering::Relaxed);
     assert_eq!(group.propose(b"lost".to_vec()).await, Err(ConsensusError::Indeterminate));
-    let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    let message = group.watch_fatal_error().wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(message.contains("simulated disk failure"), "{message}");
     group.leadership().wait_for(|now| !now.is_leader).await.unwrap();
     // The node stays stopped even if the disk recovers, because it is unknown what the failed sync lost.

@@ -30,7 +30,7 @@ async fn fill(dir: &Path) {
         }
     };
     assert_eq!(error, ConsensusError::Indeterminate);
-    let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    let message = group.watch_fatal_error().wait_for(Option::is_some).await.unwrap().clone().unwrap();
     fs::write(dir.join("seen"), format!("{acknowledged} {message}")).unwrap();
     // Exit without a clean shutdown, because the disk is still full.
     std::process::exit(0);

@@ -20,10 +20,12 @@ use crate::state_machine::Machine;
 use crate::store::Store;
 
 const INSTRUCTION: &str = "
-This build makes another ledger of a log that was written before. Nodes of both builds in one group would take each other for damaged.
-- `holds` differs: `apply` decides otherwise than it did. An old entry must go on to mean what it meant: let the new way begin
-  with a level that the operator finalizes (docs/decisions/0014).
-- only `digest` differs: rows have another form. Mark what is new in them as crates/core/ledger/src/state/form.rs says.
+This build produces a different ledger from an existing log. In a cluster that runs both builds, nodes would report each
+other as corrupt.
+- If `holds` differs, the behavior of `apply` changed. Old entries must keep their meaning, so enable the new behavior
+  with a feature level that the operator finalizes (docs/decisions/0014).
+- If only `digest` differs, the row format changed. Mark the new fields as described in
+  crates/core/ledger/src/state/form.rs.
 Never edit an entry.";
 
 fn folder() -> PathBuf {

@@ -24,7 +24,7 @@ async fn a_proposal_returns_its_log_position_and_result() {
     let (term, index, applied) = group.propose(b"abc".to_vec()).await.unwrap();
     let (again, next, _) = group.propose(b"def".to_vec()).await.unwrap();
     assert_eq!((again, next), (term, index + 1));
-    assert_eq!((applied.at.term, applied.at.index, applied.void), (term, index, false));
+    assert_eq!((applied.position.term, applied.position.index, applied.is_void), (term, index, false));
     assert!(leadership.term <= term);
     group.leadership().wait_for(|now| now.is_leader && now.leader == Some(1) && now.term == term).await.unwrap();
     let metrics = group.metrics();
@@ -121,7 +121,7 @@ async fn a_halted_state_machine_stops_the_node_and_reports_why() {
     for (word, reason) in [("stop", "an unknown event"), ("panic", "a broken invariant")] {
         let dir = tempfile::tempdir().unwrap();
         let group = start(quick(dir.path())).await;
-        let mut fatal = group.fatal();
+        let mut fatal = group.watch_fatal_error();
         assert_eq!(group.propose(word.into()).await, Err(ConsensusError::Indeterminate));
         let message = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
         assert!(message.contains(reason), "{message}");
@@ -165,7 +165,7 @@ async fn a_shutdown_is_not_a_fault_and_releases_the_directory() {
     let taken = Group::start(quick(dir.path()), Tape::default()).await;
     assert!(matches!(taken, Err(StartError::AlreadyRunning { .. })), "{taken:?}");
     assert!(taken.unwrap_err().to_string().contains(&format!("(pid {})", std::process::id())));
-    let fatal = group.fatal();
+    let fatal = group.watch_fatal_error();
     group.shutdown().await;
     assert_eq!(*fatal.borrow(), None);
     assert_eq!(group.propose(vec![1]).await, Err(ConsensusError::Stopped("the node was shut down".to_owned())));
@@ -179,7 +179,7 @@ async fn a_consensus_panic_stops_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     group.inject_panic().await;
-    let mut fatal = group.fatal();
+    let mut fatal = group.watch_fatal_error();
     let reason = tokio::time::timeout(Duration::from_secs(20), fatal.wait_for(Option::is_some)).await.unwrap().unwrap();
     assert_eq!(reason.as_deref(), Some("Raft stopped unexpectedly"));
 }

@@ -70,7 +70,7 @@ async fn a_report_of_any_length_is_applied() {
     let before = leader.group().applied_index();
     leader.contact(contact(incarnation, Report { ends, low: 30_000, ..Report::default() }));
     let answered = async {
-        while !heard.lock().unwrap().iter().any(|reply| reply.answers_to == Some((1, BootTime(1)))) {
+        while !heard.lock().unwrap().iter().any(|reply| reply.in_reply_to == Some((1, BootTime(1)))) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -83,15 +83,15 @@ async fn a_report_of_any_length_is_applied() {
 fn contact(incarnation: Incarnation, report: Report) -> NodeMessage {
     let who = LeaseId { node: NodeId(1), incarnation, epoch: ledger::model::Epoch(1) };
     NodeMessage {
-        who,
+        lease_id: who,
         number: 1,
-        sent: BootTime(1),
+        sent_at: BootTime(1),
         windows: Windows::default(),
         report,
         queued: Vec::new(),
         lease_requests: Vec::new(),
-        slices: Vec::new(),
-        recalled: 0,
+        slice_requests: Vec::new(),
+        last_recall: 0,
         deferrable: false,
     }
 }

@@ -39,12 +39,12 @@ impl Fixture {
     }
 
     async fn channel(&self) -> Channel {
-        self.stranger.dial().connect(1, &self.address).await.unwrap()
+        self.stranger.dialer().connect(1, &self.address).await.unwrap()
     }
 
     /// Builds a request with the stranger's credentials, with one metadata field overridden.
     fn signed<T>(&self, message: T, field: &'static str, value: &str) -> Request<T> {
-        let mut request = self.stranger.dial().pass.sign(Request::new(message), 1, None);
+        let mut request = self.stranger.dialer().credentials.sign(Request::new(message), 1, None);
         if !field.is_empty() {
             request.metadata_mut().insert(field, value.parse().unwrap());
         }
@@ -64,14 +64,15 @@ impl Fixture {
     /// Waits until a rejection reason that contains `part` is logged, and returns the number of matching reasons. Each
     /// reason is one log line.
     async fn noted(&self, part: &str) -> usize {
-        let of_it = || self.one.dial().pass.logged_rejections().iter().filter(|why| why.contains(part)).count();
+        let of_it =
+            || self.one.dialer().credentials.logged_rejections().iter().filter(|why| why.contains(part)).count();
         let there = async {
             while of_it() == 0 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
         let noted = tokio::time::timeout(SOON, there).await;
-        assert!(noted.is_ok(), "nothing of `{part}` in {:?}", self.one.dial().pass.logged_rejections());
+        assert!(noted.is_ok(), "nothing of `{part}` in {:?}", self.one.dialer().credentials.logged_rejections());
         of_it()
     }
 
@@ -100,8 +101,8 @@ async fn noise_at_the_listener_is_logged_once_and_changes_nothing() {
             let _ = tokio::io::AsyncReadExt::read_to_end(&mut socket, &mut Vec::new()).await;
         }
     }
-    assert_eq!(scene.noted("127.0.0.1: ").await, scene.one.dial().pass.logged_rejections().len());
-    let noted = scene.one.dial().pass.logged_rejections();
+    assert_eq!(scene.noted("127.0.0.1: ").await, scene.one.dialer().credentials.logged_rejections().len());
+    let noted = scene.one.dialer().credentials.logged_rejections();
     assert_eq!(noted.len(), 2, "no HTTP/2, and a frame that is too large: {noted:?}");
     scene.end().await;
 }
@@ -128,7 +129,7 @@ async fn a_request_without_a_members_credentials_is_rejected() {
     }
     assert_eq!(scene.noted("the request is missing").await, 1);
     // The rejected node remembers the reason until it receives a successful response.
-    let dial = scene.stranger.dial();
+    let dial = scene.stranger.dialer();
     dial.handle_response(1, Err::<(), Status>(scene.ask("tokligence-version", "2").await));
     assert_eq!(dial.rejection(1).unwrap(), "the peer uses protocol version 2, but this node uses version 1");
     dial.handle_response(1, Ok(()));

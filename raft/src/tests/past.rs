@@ -59,7 +59,7 @@ async fn a_replay_from_any_retained_snapshot_gives_every_nodes_digest() {
     let mut snapshots = std::collections::BTreeSet::new();
     let mut compared = 0;
     for (member, standing) in nodes[0].group().survey().await {
-        for (index, digest) in standing.unwrap_or_else(|| panic!("{member:?} is silent")).marks {
+        for (index, digest) in standing.unwrap_or_else(|| panic!("{member:?} is silent")).digests {
             for node in &nodes {
                 match node.group().state_at(index).await {
                     Ok(past) => {
@@ -69,7 +69,7 @@ async fn a_replay_from_any_retained_snapshot_gives_every_nodes_digest() {
                     }
                     Err(HistoryError::Purged { lowest, .. }) => assert!(index < lowest),
                     // One node can lag slightly behind another.
-                    Err(HistoryError::ToCome { applied, .. }) => assert!(index > applied),
+                    Err(HistoryError::NotApplied { applied, .. }) => assert!(index > applied),
                     Err(error) => panic!("{error}"),
                 }
             }
@@ -103,7 +103,7 @@ async fn a_purged_index_is_rejected_with_the_lowest_available_index() {
     };
     assert!(lowest > 15);
     assert!(matches!(group.state_at(lowest - 1).await, Err(HistoryError::Purged { .. })));
-    assert!(matches!(group.state_at(9_999).await, Err(HistoryError::ToCome { .. })));
+    assert!(matches!(group.state_at(9_999).await, Err(HistoryError::NotApplied { .. })));
 
     // Events are available as far back as the log itself.
     let (lowest, events) = loop {
@@ -117,7 +117,7 @@ async fn a_purged_index_is_rejected_with_the_lowest_available_index() {
         }
     };
     assert_eq!(events.iter().map(|event| event.index).collect::<Vec<_>>(), (lowest..lowest + 10).collect::<Vec<_>>());
-    assert!(events.iter().any(|event| matches!(&event.what, EventPayload::Ops(entry) if !entry.ops.is_empty())));
+    assert!(events.iter().any(|event| matches!(&event.payload, EventPayload::Ops(entry) if !entry.ops.is_empty())));
     let next = group.applied_index() + 1;
     let (event, proposed) = tokio::join!(group.events(next, 10, SOON), nodes[1].propose(vec![Op::Checkpoint]));
     proposed.unwrap();

@@ -39,11 +39,13 @@ async fn finalize(leader: &Leader) -> Result<u32, FinalizeError> {
     let finalized = async {
         loop {
             match leader.finalize().await {
-                Err(FinalizeError::Silent(_) | FinalizeError::Unproposed(_)) => {
+                Err(FinalizeError::Unresponsive(_) | FinalizeError::ProposalFailed(_)) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 // The member list is empty until the first leader is elected.
-                Err(FinalizeError::Nothing { node: 0, .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
+                Err(FinalizeError::NoHigherLevel { node: 0, .. }) => {
+                    tokio::time::sleep(Duration::from_millis(20)).await
+                }
                 decided => return decided,
             }
         }
@@ -59,9 +61,9 @@ async fn a_cluster_raises_its_level_only_when_every_build_supports_it() {
     let one = start(dir.path(), 1, &addresses, &all, 5).await;
     let two = start(dir.path(), 2, &addresses, &all, 5).await;
     let old = start(dir.path(), 3, &addresses, &all, 1).await;
-    assert_eq!(finalize(&one).await, Err(FinalizeError::Nothing { level: 1, node: 3 }));
+    assert_eq!(finalize(&one).await, Err(FinalizeError::NoHigherLevel { level: 1, node: 3 }));
     old.group().shutdown().await;
-    assert_eq!(one.finalize().await, Err(FinalizeError::Silent(3)));
+    assert_eq!(one.finalize().await, Err(FinalizeError::Unresponsive(3)));
     drop(old);
 
     let three = start(dir.path(), 3, &addresses, &all, 6).await;
@@ -88,7 +90,7 @@ async fn a_cluster_raises_its_level_only_when_every_build_supports_it() {
     two.group().shutdown().await;
     drop(two);
     let back = start(dir.path(), 2, &addresses, &all, 1).await;
-    let mut fatal = back.group().fatal();
+    let mut fatal = back.group().watch_fatal_error();
     let why = tokio::time::timeout(SOON, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(
         why.contains(

@@ -21,12 +21,12 @@ use subtle::ConstantTimeEq;
 pub struct Market {
     pub(crate) database: Database,
     pub(crate) config: Arc<Config>,
-    pub(crate) signing: Arc<SigningKey>,
+    pub(crate) signing_key: Arc<SigningKey>,
     pub(crate) signups: Arc<SignupLimiter>,
     /// The key that signs trial requests, which are sent with `suppliers`.
-    pub(crate) trials: Arc<SigningKey>,
+    pub(crate) trial_key: Arc<SigningKey>,
     pub(crate) suppliers: Arc<SupplierClient>,
-    admin: [u8; 32],
+    admin_key_hash: [u8; 32],
 }
 
 /// An authenticated account.
@@ -35,9 +35,9 @@ pub(crate) struct Account {
     pub(crate) id: String,
     pub(crate) domain: String,
     pub(crate) public_key: Option<PublicKey>,
-    pub(crate) answers: u64,
-    pub(crate) unsigned: u64,
-    pub(crate) settled: u64,
+    pub(crate) responses: u64,
+    pub(crate) unreported_responses: u64,
+    pub(crate) paid_nano_usd: u64,
 }
 
 /// The authenticated caller of a route.
@@ -66,13 +66,13 @@ impl Market {
         let database = Database::open_with(&config.database_address().context("database_url")?, SCHEMA).await?;
         Ok(Self {
             database,
-            signing: Arc::new(SigningKey::from_seed(&seed)),
-            trials: Arc::new(SigningKey::from_seed(
+            signing_key: Arc::new(SigningKey::from_seed(&seed)),
+            trial_key: Arc::new(SigningKey::from_seed(
                 &Sha256::new().chain_update("trials").chain_update(seed).finalize().into(),
             )),
             suppliers: Arc::new(SupplierClient::new(config.private).map_err(anyhow::Error::msg)?),
             signups: Arc::default(),
-            admin: hash(&admin),
+            admin_key_hash: hash(&admin),
             config: Arc::new(config),
         })
     }
@@ -90,7 +90,7 @@ impl Market {
         let key =
             authorization.and_then(|authorization| authorization.strip_prefix("Bearer ")).ok_or_else(unauthorized)?;
         let hash = hash(key.trim());
-        if hash.ct_eq(&self.admin).into() {
+        if hash.ct_eq(&self.admin_key_hash).into() {
             return Ok(Caller::Admin);
         }
         let text = "SELECT id, domain, public_key, answers, unsigned, settled FROM users WHERE key_hash = $1";
@@ -125,9 +125,9 @@ fn account(row: &Row) -> Result<Account, sqlx::Error> {
         id: row.text("id")?,
         domain: row.text("domain")?,
         public_key: row.optional_text("public_key")?.and_then(|key| PublicKey::parse(&key).ok()),
-        answers: row.unsigned("answers")?,
-        unsigned: row.unsigned("unsigned")?,
-        settled: row.unsigned("settled")?,
+        responses: row.unsigned("answers")?,
+        unreported_responses: row.unsigned("unsigned")?,
+        paid_nano_usd: row.unsigned("settled")?,
     })
 }
 

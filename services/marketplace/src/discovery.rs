@@ -53,11 +53,11 @@ pub(crate) async fn discover(
              after `gateway marketplace enable`.",
         )
     })?;
-    if buyer.answers >= RESPONSES_MIN && buyer.unsigned * 100 > buyer.answers {
+    if buyer.responses >= RESPONSES_MIN && buyer.unreported_responses * 100 > buyer.responses {
         let message = format!(
             "This account cannot buy because it did not report usage for {} of its {} responses. Contact the \
              marketplace administrator.",
-            buyer.unsigned, buyer.answers
+            buyer.unreported_responses, buyer.responses
         );
         return Err(reject(StatusCode::FORBIDDEN, "unsigned", message));
     }
@@ -67,7 +67,7 @@ pub(crate) async fn discover(
     passes::release_unavailable(&mut tx, Some(&buyer.id), now_us).await?;
     for (offer, score) in &offers {
         // A buyer whose balance does not cover a full pass can still buy from the best supplier.
-        let size = PassSize { nano_usd: market.config.pass_nano_usd(), may_be_less: providers.is_empty() };
+        let size = PassSize { nano_usd: market.config.pass_nano_usd(), allows_partial: providers.is_empty() };
         // If the balance does not cover this pass, it does not cover the passes for lower-ranked offers either.
         let Some((pass, remaining)) = passes::renew(&mut tx, &buyer, &key, offer, size, now_us).await? else { break };
         providers.push(json!({
@@ -75,8 +75,8 @@ pub(crate) async fn discover(
             "input_usd_per_million": offer.price.input_nano_usd_per_1k as f64 / 1e6,
             "output_usd_per_million": offer.price.output_nano_usd_per_1k as f64 / 1e6,
             "region": offer.region, "commission_percent": offer.price.commission_percent,
-            "pass": pass.sign(&market.signing), "left_nano_usd": remaining,
-            "lasting_pass": Pass { until_s: now_us / 1_000_000 + LONG_LIFETIME_S, ..pass.clone() }.sign(&market.signing),
+            "pass": pass.sign(&market.signing_key), "left_nano_usd": remaining,
+            "lasting_pass": Pass { until_s: now_us / 1_000_000 + LONG_LIFETIME_S, ..pass.clone() }.sign(&market.signing_key),
         }));
     }
     tx.commit().await?;
@@ -119,7 +119,7 @@ impl Market {
         let percent = self.config.commission_percent();
         let mut offers = rows.iter().map(|row| read_offer(row, region, percent)).collect::<Result<Vec<_>, _>>()?;
         // Prefer offers in the buyer's region when truncating the list, because the buyer might not accept any others.
-        offers.sort_by(|(_, a), (_, b)| b.is_near.cmp(&a.is_near).then_with(|| a.cmp_by_rank(b)));
+        offers.sort_by(|(_, a), (_, b)| b.is_in_region.cmp(&a.is_in_region).then_with(|| a.cmp_by_rank(b)));
         offers.truncate(OFFERS_MAX);
         offers.sort_by(|(_, a), (_, b)| a.cmp_by_rank(b));
         Ok(offers.into_iter().map(|(available, offer)| (available, offer.score())).collect())
@@ -145,7 +145,7 @@ fn read_offer(row: &Row, region: &str, percent: u64) -> Result<(AvailableOffer, 
         first_byte_p99_ms: p99_ms as f64,
         availability: success as f64 / 1e4,
         tokens_per_sec: row.unsigned("tokens_per_sec")? as f64,
-        is_near: !region.is_empty() && row.text("region")? == region,
+        is_in_region: !region.is_empty() && row.text("region")? == region,
     };
     let available = AvailableOffer {
         service: row.text("id")?,

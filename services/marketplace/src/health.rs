@@ -108,7 +108,7 @@ pub(crate) async fn report(
         return Err(not_found("A service with this supplier and endpoint"));
     }
     // Ignore reports from the supplier itself and from accounts that have never paid for anything.
-    let counts = buyer.settled > 0 && buyer.id != report.provider_id;
+    let counts = buyer.paid_nano_usd > 0 && buyer.id != report.provider_id;
     if counts {
         let mut tx = market.database.begin().await?;
         for service in &services {

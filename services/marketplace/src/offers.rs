@@ -77,7 +77,7 @@ pub(crate) async fn publish(
     tx.commit().await?;
     Ok(json_response(
         StatusCode::CREATED,
-        &json!({ "id": id, "model": model, "endpoint": endpoint, "signing_key": market.signing.public_key() }),
+        &json!({ "id": id, "model": model, "endpoint": endpoint, "signing_key": market.signing_key.public_key() }),
     ))
 }
 

@@ -5,10 +5,10 @@ use serde_json::{Map, Value, json};
 /// The callers that are allowed to use a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RouteAccess {
-    Anybody,
+    Public,
     Account,
     Admin,
-    Both,
+    AccountOrAdmin,
 }
 
 /// The description of a route: its method, path, allowed callers, summary and body fields. Each field has the form
@@ -21,16 +21,16 @@ pub(crate) struct Route(
     pub(crate) &'static [&'static str],
 );
 
-use RouteAccess::{Account, Admin, Anybody, Both};
+use RouteAccess::{Account, AccountOrAdmin, Admin, Public};
 
 pub(crate) const ROUTES: [Route; 32] = [
-    Route("get", "/health", Anybody, "Check the health of the service and its database", &[]),
-    Route("get", "/openapi.json", Anybody, "Get this OpenAPI document", &[]),
+    Route("get", "/health", Public, "Check the health of the service and its database", &[]),
+    Route("get", "/openapi.json", Public, "Get this OpenAPI document", &[]),
     Route("get", "/users", Admin, "List all accounts with their balances", &[]),
     Route(
         "post",
         "/users",
-        Anybody,
+        Public,
         "Sign up and receive a verification code by email. With the admin key, create an account and return its key",
         &["email: string", "display_name?: string"],
     ),
@@ -54,24 +54,24 @@ pub(crate) const ROUTES: [Route; 32] = [
     Route(
         "get",
         "/users/{id}/keys",
-        Both,
+        AccountOrAdmin,
         "List the tier and priority of each key on an account's gateway (when one company runs both services)",
         &[],
     ),
     Route(
         "post",
         "/users/{id}/proof",
-        Anybody,
+        Public,
         "Verify an email address and return the account key. The key is shown only once",
         &["code: string"],
     ),
-    Route("get", "/models", Both, "List the models that can be sold", &[]),
+    Route("get", "/models", AccountOrAdmin, "List the models that can be sold", &[]),
     Route("put", "/models/{name}", Admin, "Allow a model to be sold", &[]),
     Route("delete", "/models/{name}", Admin, "Delete a model and all offers for it", &[]),
     Route(
         "get",
         "/services",
-        Both,
+        AccountOrAdmin,
         "List offers. Filter by `model`, `region` or `max_price`. To paginate, pass the previous page's `next` as \
          `after`",
         &[],
@@ -100,7 +100,7 @@ pub(crate) const ROUTES: [Route; 32] = [
         &["endpoint: string"],
     ),
     Route("delete", "/services/{id}", Account, "Delete an offer", &[]),
-    Route("get", "/providers", Both, "List offers by supplier", &[]),
+    Route("get", "/providers", AccountOrAdmin, "List offers by supplier", &[]),
     Route(
         "post",
         "/v1/marketplace/discover",
@@ -135,14 +135,14 @@ pub(crate) const ROUTES: [Route; 32] = [
     Route(
         "get",
         "/usage/summary",
-        Both,
+        AccountOrAdmin,
         "Get totals by day, model, buyer and supplier. With the admin key, totals cover all accounts",
         &[],
     ),
     Route(
         "post",
         "/v1/telemetry",
-        Anybody,
+        Public,
         "Submit a gateway telemetry report",
         &["install_id: string", "version: string", "platform: string", "database: string", "nodes: integer"],
     ),
@@ -197,7 +197,7 @@ fn describe_route(Route(_, path, access, summary, fields): &Route) -> Value {
         "summary": summary,
         "responses": { "200": { "description": "Done" }, "default": { "description": "The request was rejected. `error` contains a code and a message" } },
     });
-    if *access != Anybody {
+    if *access != Public {
         operation["security"] = json!([{ "key": [] }]);
         operation["x-for"] = match access {
             Account => "accounts",

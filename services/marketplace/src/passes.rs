@@ -32,7 +32,7 @@ pub(crate) struct AvailableOffer {
 pub(crate) struct PassSize {
     pub(crate) nano_usd: u64,
     /// Whether the pass can reserve the available balance if that is less than `nano_usd`.
-    pub(crate) may_be_less: bool,
+    pub(crate) allows_partial: bool,
 }
 
 /// Issues a pass for an offer, or extends the buyer's existing pass. Returns the pass and its unspent amount, or `None`
@@ -58,7 +58,7 @@ pub(crate) async fn renew(
     // A pass that was released because its supplier was unavailable no longer reserves anything.
     let held = if is_released { 0 } else { max - spent };
     let mut more = size.nano_usd.saturating_sub(held);
-    if size.may_be_less {
+    if size.allows_partial {
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
         let available = tx.fetch_optional(sql(text).bind(&*buyer.id)).await?.map_or(Ok(0), |row| row.signed("free"))?;
         more = more.min(u64::try_from(available).unwrap_or(0));
@@ -132,7 +132,7 @@ pub(crate) struct IssuedPass {
     pub(crate) model: String,
     pub(crate) key: PublicKey,
     pub(crate) price: Price,
-    pub(crate) left: u64,
+    pub(crate) remaining_nano_usd: u64,
     pub(crate) is_open: bool,
     /// Whether the funds that the pass reserved have been released.
     pub(crate) is_released: bool,
@@ -150,7 +150,7 @@ pub(crate) async fn lock(tx: &mut DbTransaction, id: &str) -> Result<Option<Issu
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
         let available =
             tx.fetch_optional(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
-        issued.left = issued.left.min(u64::try_from(available).unwrap_or(0));
+        issued.remaining_nano_usd = issued.remaining_nano_usd.min(u64::try_from(available).unwrap_or(0));
     }
     Ok(Some(issued))
 }
@@ -168,7 +168,7 @@ fn read_pass(row: &Row) -> Result<IssuedPass, sqlx::Error> {
             output_nano_usd_per_1k: row.unsigned("output_nano_usd_per_1k")?,
             commission_percent: row.unsigned("commission_percent")?,
         },
-        left: row.unsigned("max_nano_usd")?.saturating_sub(row.unsigned("spent_nano_usd")?),
+        remaining_nano_usd: row.unsigned("max_nano_usd")?.saturating_sub(row.unsigned("spent_nano_usd")?),
         is_open: row.optional_unsigned("closed_us")?.is_none(),
         is_released: row.unsigned("is_released")? > 0,
     })

@@ -70,7 +70,11 @@ impl Market {
             let tokens =
                 Tokens { prompt: row.unsigned("prompt_tokens")?, completion: row.unsigned("completion_tokens")? };
             record(&mut tx, &pass, &request, "unsigned", tokens, BalanceChanges::default(), now_us).await?;
-            deltas.entry(&pass.buyer).add(AccountDelta { answers: 1, unsigned: 1, ..AccountDelta::default() });
+            deltas.entry(&pass.buyer).add(AccountDelta {
+                responses: 1,
+                unreported_responses: 1,
+                ..AccountDelta::default()
+            });
         }
         deltas.pay(&mut tx).await?;
         tx.commit().await?;
@@ -87,7 +91,8 @@ impl Market {
             let Some(pass) = lock(&mut tx, &row.text("id")?).await? else { continue };
             let text = "UPDATE passes SET closed_us = $1 WHERE id = $2 AND closed_us IS NULL AND until_us < $3";
             if tx.run(sql(text).bind(now_us).bind(&*pass.id).bind(before)).await? > 0 {
-                let remaining = if pass.is_released { 0 } else { i64::try_from(pass.left).unwrap_or(i64::MAX) };
+                let remaining =
+                    if pass.is_released { 0 } else { i64::try_from(pass.remaining_nano_usd).unwrap_or(i64::MAX) };
                 deltas.entry(&pass.buyer).add(AccountDelta { released: remaining, ..AccountDelta::default() });
             }
         }

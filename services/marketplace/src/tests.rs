@@ -106,14 +106,14 @@ impl Fixture {
         let best = &found["providers"][0];
         let endpoint = best["endpoint"].as_str().unwrap();
         let now_s = base::clock::wall_us() / 1_000_000;
-        Pass::verify(best["pass"].as_str().unwrap(), &self.market.signing.public_key(), endpoint, now_s).unwrap()
+        Pass::verify(best["pass"].as_str().unwrap(), &self.market.signing_key.public_key(), endpoint, now_s).unwrap()
     }
 
     /// Returns the buyer's signature for a request, in the form that a supplier reports it.
     fn asked(&self, pass: &Pass, request: &str) -> Value {
         let keys = self.seeds.lock().unwrap().iter().map(SigningKey::from_seed).collect::<Vec<_>>();
         let buyer = keys.iter().find(|key| key.public_key() == pass.buyer).unwrap();
-        let asked = market_protocol::pass::Request { pass: &pass.id, id: request, body: "00", at_s: 5 };
+        let asked = market_protocol::pass::Request { pass: &pass.id, id: request, body_hash: "00", at_s: 5 };
         json!({ "body": "00", "at_s": 5, "signature": asked.sign(buyer) })
     }
 
@@ -268,7 +268,7 @@ async fn a_supplier_cannot_report_unrequested_responses() {
             answer["rows"][0]["state"].clone()
         };
         let of_another = scene.asked(&pass, "real");
-        let own = market_protocol::pass::Request { pass: &pass.id, id: "made-up", body: "00", at_s: 5 }.sign(&seller.signs);
+        let own = market_protocol::pass::Request { pass: &pass.id, id: "made-up", body_hash: "00", at_s: 5 }.sign(&seller.signs);
         for asked in [Value::Null, of_another, json!({ "body": "00", "at_s": 5, "signature": own })] {
             assert_eq!(told(asked).await, "refused");
         }

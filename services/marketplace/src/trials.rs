@@ -152,18 +152,18 @@ impl Market {
         offer: &AvailableOffer,
         request_body: &str,
     ) -> Result<Option<Option<TrialResponse>>, ApiError> {
-        let signing = &self.trials;
+        let signing = &self.trial_key;
         let now_us = wall_us();
         let key = signing.public_key();
         let buyer = Account {
             id: ACCOUNT.to_owned(),
             domain: String::new(),
             public_key: Some(key),
-            answers: 0,
-            unsigned: 0,
-            settled: 0,
+            responses: 0,
+            unreported_responses: 0,
+            paid_nano_usd: 0,
         };
-        let size = PassSize { nano_usd: self.config.pass_nano_usd(), may_be_less: false };
+        let size = PassSize { nano_usd: self.config.pass_nano_usd(), allows_partial: false };
         let mut tx = self.database.begin().await?;
         let pass = passes::renew(&mut tx, &buyer, &key, offer, size, now_us).await?;
         tx.commit().await?;
@@ -172,7 +172,7 @@ impl Market {
         let at_s = now_us / 1_000_000;
         let body = hex::encode(Sha256::digest(request_body));
         let signed_headers =
-            Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.sign(&self.signing), signing);
+            Request { pass: &pass.id, id: &id, body_hash: &body, at_s }.headers(&pass.sign(&self.signing_key), signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
         let headers: HeaderMap = signed_headers.into_iter().filter_map(header).collect();
         let url = format!("{}/v1/chat/completions", offer.endpoint);

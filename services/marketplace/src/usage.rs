@@ -81,7 +81,7 @@ impl UsageReport {
     fn is_requested_by(&self, buyer: &PublicKey) -> bool {
         let proof = self.asked.as_ref();
         proof.is_some_and(|RequestSignature { body, at_s, signature }| {
-            let request = Request { pass: &self.pass_id, id: &self.request_id, body, at_s: *at_s };
+            let request = Request { pass: &self.pass_id, id: &self.request_id, body_hash: body, at_s: *at_s };
             request.verify_signature(buyer, signature).is_ok()
         })
     }
@@ -212,9 +212,9 @@ async fn close(
     deltas: &mut AccountDeltas,
     now_us: u64,
 ) -> Result<&'static str, ApiError> {
-    let (state, cost) = match settle(pass.price, tokens, is_interrupted, pass.left) {
+    let (state, cost) = match settle(pass.price, tokens, is_interrupted, pass.remaining_nano_usd) {
         Settlement::Paid(cost) => ("paid", cost),
-        Settlement::Cut(cost) => ("cut", cost),
+        Settlement::Interrupted(cost) => ("cut", cost),
         Settlement::Frozen => ("frozen", 0),
     };
     let shares = pass.price.balance_changes(cost);
@@ -234,9 +234,9 @@ async fn close(
     deltas.entry(&pass.buyer).add(AccountDelta {
         balance: shares.buyer,
         released: if pass.is_released { 0 } else { -shares.buyer },
-        settled: shares.supplier,
-        answers: 1,
-        unsigned: 0,
+        paid_nano_usd: shares.supplier,
+        responses: 1,
+        unreported_responses: 0,
     });
     deltas.entry(&pass.supplier).add(AccountDelta { balance: shares.supplier, ..AccountDelta::default() });
     Ok(state)
@@ -289,18 +289,18 @@ pub(crate) struct AccountDelta {
     pub(crate) balance: i64,
     /// The amount that is no longer reserved.
     pub(crate) released: i64,
-    pub(crate) settled: i64,
-    pub(crate) answers: i64,
-    pub(crate) unsigned: i64,
+    pub(crate) paid_nano_usd: i64,
+    pub(crate) responses: i64,
+    pub(crate) unreported_responses: i64,
 }
 
 impl AccountDelta {
     pub(crate) fn add(&mut self, more: Self) {
         self.balance += more.balance;
         self.released += more.released;
-        self.settled += more.settled;
-        self.answers += more.answers;
-        self.unsigned += more.unsigned;
+        self.paid_nano_usd += more.paid_nano_usd;
+        self.responses += more.responses;
+        self.unreported_responses += more.unreported_responses;
     }
 }
 
@@ -313,8 +313,9 @@ impl AccountDeltas {
         for (account, delta) in self.0 {
             let text = "UPDATE users SET balance = balance + $1, held = held - $2, settled = settled + $3, answers = answers + $4, \
                         unsigned = unsigned + $5 WHERE id = $6";
-            let user = sql(text).bind(delta.balance).bind(delta.released).bind(delta.settled).bind(delta.answers);
-            tx.run(user.bind(delta.unsigned).bind(&*account)).await?;
+            let user =
+                sql(text).bind(delta.balance).bind(delta.released).bind(delta.paid_nano_usd).bind(delta.responses);
+            tx.run(user.bind(delta.unreported_responses).bind(&*account)).await?;
         }
         Ok(())
     }

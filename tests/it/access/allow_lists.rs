@@ -1,8 +1,8 @@
 //! IP allow-lists on keys, teams, profiles and the admin API use the client's address behind trusted proxies.
 
 use super::company::{Caller, Company, GROUPS, assert_rejected};
-use crate::command::{done, gateway, said};
-use crate::rig::until;
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::wait_until;
 use crate::stores::Stores;
 use serde_json::{Value, json};
 use toml::Value as Toml;
@@ -12,7 +12,7 @@ const HOME: [(&str, &str); 1] = [("x-forwarded-for", "192.0.2.7")];
 /// The client has added an allowed address in front of the one that the proxy saw.
 const FORGED: [(&str, &str); 1] = [("x-forwarded-for", "10.1.2.3, 192.0.2.7")];
 
-async fn from_office_and_home(caller: &Caller) -> [u16; 2] {
+async fn statuses_from_office_and_home(caller: &Caller) -> [u16; 2] {
     [caller.chat("small", &OFFICE).await, caller.chat("small", &HOME).await]
 }
 
@@ -29,32 +29,33 @@ async fn every_allow_list_of_a_key_applies() {
     .await;
     let root = &company.root;
     let node = &company.app.gateway;
-    let created = done(node, &["key", "create", "--name", "app", "--allowed-ips", "10.0.0.0/8,2001:db8::/32"]).await;
+    let created =
+        cli_json(node, &["key", "create", "--name", "app", "--allowed-ips", "10.0.0.0/8,2001:db8::/32"]).await;
     let key = root.with_secret(created["key"].as_str().unwrap());
-    assert_eq!(from_office_and_home(&key).await, [200, 403]);
+    assert_eq!(statuses_from_office_and_home(&key).await, [200, 403]);
     for route in ["GET /v1/models", "GET /v1/files", "GET /v1/responses/resp_1", "GET /me", "GET /key/info"] {
         assert_rejected(&key.send(route, &Value::Null, &FORGED).await, 403, "192.0.2.7");
     }
-    root.rejected("PATCH ~/keys/app", json!({ "allowed_ips": ["10.0.0.5/8"] }), 400, "ambiguous").await;
+    root.expect_rejection("PATCH ~/keys/app", json!({ "allowed_ips": ["10.0.0.5/8"] }), 400, "ambiguous").await;
 
     let tom = company.sign_in("tom", &["red", "blue"]).await;
-    done(node, &["team", "update", "blue", "--allowed-ips", "10.0.0.0/8"]).await;
-    assert_eq!(from_office_and_home(&tom).await, [200, 200]);
+    cli_json(node, &["team", "update", "blue", "--allowed-ips", "10.0.0.0/8"]).await;
+    assert_eq!(statuses_from_office_and_home(&tom).await, [200, 200]);
     let paid_by_blue =
         async |from: [(&str, &str); 1]| tom.chat("small", &[from[0], ("x-tokligence-team", "blue")]).await;
     assert_eq!([paid_by_blue(OFFICE).await, paid_by_blue(HOME).await], [200, 403]);
     let files = tom.send("GET /v1/files", &Value::Null, &[HOME[0], ("x-tokligence-team", "blue")]).await;
     assert_rejected(&files, 403, "ip_not_allowed");
 
-    done(node, &["profile", "set", "onsite", "--allowed-ips", "10.0.0.0/8"]).await;
+    cli_json(node, &["profile", "set", "onsite", "--allowed-ips", "10.0.0.0/8"]).await;
     for holder in ["users/tom", "teams/red", "keys/tom%20(signed%20in)"] {
-        root.must(&format!("PATCH ~/{holder}"), json!({ "profile": "onsite" })).await;
-        until(async || from_office_and_home(&tom).await == [200, 403]).await;
-        done(node, &["profile", "set", "onsite", "--allowed-ips", "192.0.2.0/24"]).await;
-        until(async || from_office_and_home(&tom).await == [403, 200]).await;
-        root.must(&format!("PATCH ~/{holder}"), json!({ "profile": null })).await;
-        until(async || from_office_and_home(&tom).await == [200, 200]).await;
-        done(node, &["profile", "set", "onsite", "--allowed-ips", "10.0.0.0/8"]).await;
+        root.send_ok(&format!("PATCH ~/{holder}"), json!({ "profile": "onsite" })).await;
+        wait_until(async || statuses_from_office_and_home(&tom).await == [200, 403]).await;
+        cli_json(node, &["profile", "set", "onsite", "--allowed-ips", "192.0.2.0/24"]).await;
+        wait_until(async || statuses_from_office_and_home(&tom).await == [403, 200]).await;
+        root.send_ok(&format!("PATCH ~/{holder}"), json!({ "profile": null })).await;
+        wait_until(async || statuses_from_office_and_home(&tom).await == [200, 200]).await;
+        cli_json(node, &["profile", "set", "onsite", "--allowed-ips", "10.0.0.0/8"]).await;
     }
 
     // Outside the admin networks, an admin is an ordinary user.
@@ -65,17 +66,17 @@ async fn every_allow_list_of_a_key_applies() {
         assert_ne!(caller.send("GET /key/info?key=app", &Value::Null, &HOME).await.status, 200);
     }
     assert_eq!(adam.chat("small", &HOME).await, 200);
-    adam.rejected("PATCH ~/teams/red", json!({ "allowed_ips": ["192.0.2.1"] }), 403, "lock out an admin").await;
+    adam.expect_rejection("PATCH ~/teams/red", json!({ "allowed_ips": ["192.0.2.1"] }), 403, "lock out an admin").await;
 
     // An export carries the lists, and a restart keeps them.
-    let export = said(&gateway(node, &["config", "export"]).await);
+    let export = output_text(&gateway(node, &["config", "export"]).await);
     assert_eq!(export.matches("\"10.0.0.0/8\"").count(), 3, "{export}");
     let secret = key.0.key().to_owned();
     company.app.restart().await.unwrap();
     let key = Caller(company.app.client.with_key(&secret));
-    assert_eq!(from_office_and_home(&key).await, [200, 403]);
-    done(&company.app.gateway, &["key", "update", "app", "--allowed-ips", "none"]).await;
-    assert_eq!(from_office_and_home(&key).await, [200, 200]);
+    assert_eq!(statuses_from_office_and_home(&key).await, [200, 403]);
+    cli_json(&company.app.gateway, &["key", "update", "app", "--allowed-ips", "none"]).await;
+    assert_eq!(statuses_from_office_and_home(&key).await, [200, 200]);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Test setup: a gateway with the teams red and blue, an identity provider, and shorthand functions for requests.
 
 use super::issuer::Issuer;
-use crate::rig::{app, sized};
+use crate::rig::{app, sized_body};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder};
@@ -35,29 +35,29 @@ impl Caller {
     }
 
     pub(super) async fn get(&self, path: &str) -> Value {
-        self.must(&format!("GET {path}"), Value::Null).await
+        self.send_ok(&format!("GET {path}"), Value::Null).await
     }
 
     /// Sends a request that must succeed.
-    pub(super) async fn must(&self, route: &str, body: Value) -> Value {
+    pub(super) async fn send_ok(&self, route: &str, body: Value) -> Value {
         let reply = self.send(route, &body, &[]).await;
         assert!(reply.status < 300, "{route} {body}: {} {}", reply.status, reply.json());
         reply.json()
     }
 
     /// Sends a request that must be rejected with this status and a message that contains this text.
-    pub(super) async fn rejected(&self, route: &str, body: Value, status: u16, text: &str) {
+    pub(super) async fn expect_rejection(&self, route: &str, body: Value, status: u16, text: &str) {
         assert_rejected(&self.send(route, &body, &[]).await, status, text);
     }
 
     /// Sends a request that must return a secret, and returns a client with that secret.
     pub(super) async fn key(&self, route: &str, body: Value) -> Self {
-        self.with_secret(self.must(route, body).await["key"].as_str().unwrap())
+        self.with_secret(self.send_ok(route, body).await["key"].as_str().unwrap())
     }
 
     /// Requests a chat completion and returns the status.
     pub(super) async fn chat(&self, model: &str, headers: &[(&str, &str)]) -> u16 {
-        self.0.chat_with(&sized(model, "x", 30), headers).await.unwrap().status
+        self.0.chat_with(&sized_body(model, "x", 30), headers).await.unwrap().status
     }
 }
 
@@ -90,7 +90,7 @@ impl Company {
         let app = change(app).start().await.unwrap();
         let root = Caller(app.client.with_key(app.client.admin_key()));
         for team in ["red", "blue"] {
-            root.must("POST ~/teams", json!({ "name": team, "member_keys": 3 })).await;
+            root.send_ok("POST ~/teams", json!({ "name": team, "member_keys": 3 })).await;
         }
         Self { app, issuer, root }
     }
@@ -115,7 +115,7 @@ impl Company {
     }
 
     /// Returns the actions in the audit log.
-    pub(super) async fn audited(&self) -> Vec<String> {
+    pub(super) async fn audit_actions(&self) -> Vec<String> {
         let audit = self.root.get("~/audit").await;
         audit["events"].as_array().unwrap().iter().map(|event| event["action"].as_str().unwrap().to_owned()).collect()
     }

@@ -2,7 +2,7 @@
 
 use super::company::{Caller, Company, GROUPS, employee};
 use super::issuer::Issuer;
-use crate::rig::{GATEWAYD, until, usage_rows};
+use crate::rig::{GATEWAYD, usage_rows, wait_until};
 use crate::stores::Stores;
 use serde_json::{Value, json};
 use support::ClusterBuilder;
@@ -13,28 +13,35 @@ const BLUE: [(&str, &str); 1] = [("x-tokligence-team", "blue")];
 async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
     let company = Company::start().await;
     let root = &company.root;
-    root.must("PATCH ~/teams/red", json!({ "member_models": ["small"], "member_keys": 5 })).await;
+    root.send_ok("PATCH ~/teams/red", json!({ "member_models": ["small"], "member_keys": 5 })).await;
     let lea = company.sign_in("lea", &["red", "leads"]).await;
     let tom = company.sign_in("tom", &["red", "blue"]).await;
     let blue_prod = root.key("POST ~/keys", json!({ "name": "blue-prod", "user": "tom", "team": "blue" })).await;
-    lea.rejected("POST ~/keys", json!({ "name": "k", "user": "tom", "scopes": ["own"] }), 403, "scope `own`").await;
-    let own = root.key("POST ~/keys", json!({ "name": "own", "user": "tom", "scopes": ["own"] })).await;
-    own.rejected("POST /api/v1/me/keys/blue-prod/rotate", json!({}), 404, "You do not have an API key with this name")
+    lea.expect_rejection("POST ~/keys", json!({ "name": "k", "user": "tom", "scopes": ["own"] }), 403, "scope `own`")
         .await;
-    own.rejected("POST /api/v1/me/devices", json!({ "code": "BCDFGHJKLMNP" }), 403, "requires an SSO session").await;
+    let own = root.key("POST ~/keys", json!({ "name": "own", "user": "tom", "scopes": ["own"] })).await;
+    own.expect_rejection(
+        "POST /api/v1/me/keys/blue-prod/rotate",
+        json!({}),
+        404,
+        "You do not have an API key with this name",
+    )
+    .await;
+    own.expect_rejection("POST /api/v1/me/devices", json!({ "code": "BCDFGHJKLMNP" }), 403, "requires an SSO session")
+        .await;
 
     let for_tom = lea.key("POST ~/keys", json!({ "name": "for-tom", "user": "tom" })).await;
-    tom.must("POST /api/v1/me/keys", json!({ "name": "laptop" })).await;
+    tom.send_ok("POST /api/v1/me/keys", json!({ "name": "laptop" })).await;
     let rotated = lea.key("POST ~/keys/laptop/rotate", json!({})).await;
     for key in [&for_tom, &rotated] {
         assert_eq!([key.chat("small", &[]).await, key.chat("small", &BLUE).await], [200, 403]);
     }
     assert_eq!(tom.chat("large", &BLUE).await, 200);
 
-    root.must("POST ~/keys", json!({ "name": "granted", "team": "red", "models": ["large"] })).await;
-    lea.rejected("POST ~/keys/granted/rotate", json!({}), 403, "Ask an admin").await;
-    lea.rejected("PATCH ~/keys/granted", json!({ "user": "lea" }), 403, "Ask an admin").await;
-    lea.rejected("POST ~/keys/own/rotate", json!({}), 403, "Ask an admin").await;
+    root.send_ok("POST ~/keys", json!({ "name": "granted", "team": "red", "models": ["large"] })).await;
+    lea.expect_rejection("POST ~/keys/granted/rotate", json!({}), 403, "Ask an admin").await;
+    lea.expect_rejection("PATCH ~/keys/granted", json!({ "user": "lea" }), 403, "Ask an admin").await;
+    lea.expect_rejection("POST ~/keys/own/rotate", json!({}), 403, "Ask an admin").await;
 
     assert!(!lea.get("~/users/tom/keys").await.to_string().contains("blue-prod"));
     for (route, body) in [
@@ -43,7 +50,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
         ("PUT ~/quotas/user:tom", json!({ "requests_per_day": 1 })),
         ("DELETE ~/keys/tom%20(signed%20in)", Value::Null),
     ] {
-        lea.rejected(route, body, 403, "another team").await;
+        lea.expect_rejection(route, body, 403, "another team").await;
     }
     assert_eq!(blue_prod.chat("large", &[]).await, 200);
 
@@ -71,7 +78,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
 async fn a_members_keys_follow_the_team_and_an_admins_grants_stay() {
     let company = Company::start().await;
     let root = &company.root;
-    root.must("PATCH ~/teams/red", json!({ "member_priority": 1 })).await;
+    root.send_ok("PATCH ~/teams/red", json!({ "member_priority": 1 })).await;
     let max = company.sign_in("max", &["red", "blue"]).await;
     let laptop = max.key("POST /api/v1/me/keys", json!({ "name": "laptop", "models": ["large"] })).await;
     let granted = root
@@ -82,37 +89,37 @@ async fn a_members_keys_follow_the_team_and_an_admins_grants_stay() {
         .await;
     let can_use_priority_1 = async |key: &Caller, team: &str| {
         let headers = [("x-tokligence-priority", "1"), ("x-tokligence-team", team)];
-        let reply = key.0.chat_with(&crate::rig::sized("large", "x", 30), &headers).await.unwrap();
-        crate::rig::row_of(&company.app.client, reply.header("x-tokligence-request-id")).await["priority"] == 1
+        let reply = key.0.chat_with(&crate::rig::sized_body("large", "x", 30), &headers).await.unwrap();
+        crate::rig::usage_row_for(&company.app.client, reply.header("x-tokligence-request-id")).await["priority"] == 1
     };
     assert_eq!([can_use_priority_1(&laptop, "red").await, can_use_priority_1(&laptop, "blue").await], [true, false]);
-    max.must("POST /api/v1/me/team", json!({ "team": "blue" })).await;
+    max.send_ok("POST /api/v1/me/team", json!({ "team": "blue" })).await;
     assert!(!can_use_priority_1(&laptop, "blue").await && !can_use_priority_1(&max, "blue").await);
     assert_eq!(root.get("~/keys/laptop").await["priority"], 5);
 
     for team in ["red", "blue"] {
-        root.must(&format!("PATCH ~/teams/{team}"), json!({ "member_models": ["small"] })).await;
+        root.send_ok(&format!("PATCH ~/teams/{team}"), json!({ "member_models": ["small"] })).await;
     }
     assert_eq!(
         [laptop.chat("large", &[]).await, laptop.chat("small", &[]).await, granted.chat("large", &[]).await],
         [403, 403, 200]
     );
-    root.must("PATCH ~/keys/laptop", json!({ "models": ["large"] })).await;
+    root.send_ok("PATCH ~/keys/laptop", json!({ "models": ["large"] })).await;
     assert_eq!(laptop.chat("large", &[]).await, 200);
-    root.must("PATCH ~/users/max", json!({ "team": null })).await;
+    root.send_ok("PATCH ~/users/max", json!({ "team": null })).await;
     assert_eq!(laptop.chat("large", &[]).await, 401, "a personal key needs a team");
 
     // A lead's key stops leading when she moves, and a gateway_admin's key never becomes a root admin's.
     let adam = company.sign_in("adam", &["platform"]).await;
-    root.must("POST ~/users", json!({ "name": "lea", "team": "red", "role": "team_lead" })).await;
+    root.send_ok("POST ~/users", json!({ "name": "lea", "team": "red", "role": "team_lead" })).await;
     let leads =
         adam.key("POST ~/keys", json!({ "name": "leads", "user": "lea", "team": "red", "scopes": ["admin"] })).await;
     assert_eq!(leads.status("GET ~/keys").await, 200);
-    root.must("PATCH ~/users/lea", json!({ "team": "blue" })).await;
+    root.send_ok("PATCH ~/users/lea", json!({ "team": "blue" })).await;
     assert_eq!(leads.status("GET ~/keys").await, 403);
-    root.must("PATCH ~/users/lea", json!({ "role": "root_admin" })).await;
+    root.send_ok("PATCH ~/users/lea", json!({ "role": "root_admin" })).await;
     assert_eq!([leads.status("GET ~/audit").await, leads.status("GET ~/cluster/backup").await], [200, 403]);
-    adam.rejected("PATCH ~/teams/blue", json!({ "suspended": true }), 403, "lock out an admin").await;
+    adam.expect_rejection("PATCH ~/teams/blue", json!({ "suspended": true }), 403, "lock out an admin").await;
 }
 
 #[tokio::test]
@@ -120,13 +127,13 @@ async fn a_lead_cannot_undo_an_admins_restrictions() {
     let company = Company::start().await;
     let root = &company.root;
     let lea = company.sign_in("lea", &["red", "leads"]).await;
-    root.must("PUT ~/profiles/tight", json!({ "tokens_per_day": 100 })).await;
+    root.send_ok("PUT ~/profiles/tight", json!({ "tokens_per_day": 100 })).await;
     let restricted = json!({ "name": "app", "team": "red", "budget_nano_usd": 50, "rpm": 60, "suspended": true, "expires_in_s": 600, "allowed_ips": ["127.0.0.0/8"] });
-    root.must("POST ~/keys", restricted).await;
-    root.must("PUT ~/quotas/key:app", json!({ "models": ["large"], "requests_per_day": 5 })).await;
-    root.must("POST ~/users", json!({ "name": "max", "team": "red", "profile": "tight", "suspended": true })).await;
-    root.must("PATCH ~/users/lea", json!({ "budget_nano_usd": 50 })).await;
-    lea.must("POST ~/keys", json!({ "name": "for-max", "user": "max" })).await;
+    root.send_ok("POST ~/keys", restricted).await;
+    root.send_ok("PUT ~/quotas/key:app", json!({ "models": ["large"], "requests_per_day": 5 })).await;
+    root.send_ok("POST ~/users", json!({ "name": "max", "team": "red", "profile": "tight", "suspended": true })).await;
+    root.send_ok("PATCH ~/users/lea", json!({ "budget_nano_usd": 50 })).await;
+    lea.send_ok("POST ~/keys", json!({ "name": "for-max", "user": "max" })).await;
     for (route, body) in [
         ("PATCH ~/keys/app", json!({ "suspended": false })),
         ("PATCH ~/keys/app", json!({ "budget_nano_usd": 0 })),
@@ -147,7 +154,7 @@ async fn a_lead_cannot_undo_an_admins_restrictions() {
         ("PATCH ~/keys/for-max", json!({ "user": null })),
         ("PATCH ~/users/lea", json!({ "budget_nano_usd": 0 })),
     ] {
-        lea.rejected(route, body, 403, " admin ").await;
+        lea.expect_rejection(route, body, 403, " admin ").await;
     }
     // She can tighten them and restore them, and she can undo her own restrictions.
     for (route, body) in [
@@ -157,7 +164,7 @@ async fn a_lead_cannot_undo_an_admins_restrictions() {
         ("PUT ~/quotas/key:for-max/extra", json!({ "amount": 1, "until": "tomorrow" })),
         ("PATCH ~/keys/for-max", json!({ "suspended": false, "budget_nano_usd": 0 })),
     ] {
-        lea.must(route, body).await;
+        lea.send_ok(route, body).await;
     }
 }
 
@@ -170,8 +177,8 @@ async fn a_recreated_key_keeps_its_usage_and_an_outage_does_not_restore_a_role()
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway")).start().await.unwrap();
     let at = |node: usize, caller: &Caller| Caller(cluster.clients[node].with_key(caller.0.key()));
     let root = Caller(cluster.clients[0].with_key(cluster.clients[0].admin_key()));
-    root.must("PUT ~/profiles/engineer", json!({ "requests_total": 5 })).await;
-    root.must("POST ~/teams", json!({ "name": "red", "member_keys": 1, "member_profile": "engineer" })).await;
+    root.send_ok("PUT ~/profiles/engineer", json!({ "requests_total": 5 })).await;
+    root.send_ok("POST ~/teams", json!({ "name": "red", "member_keys": 1, "member_profile": "engineer" })).await;
     let max = root.key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("max", &["red"]))).await;
     let mut served = Vec::new();
     for round in 0..4 {
@@ -179,15 +186,15 @@ async fn a_recreated_key_keeps_its_usage_and_an_outage_does_not_restore_a_role()
         for node in [round + 1, round + 2] {
             served.push(at(node % 3, &key).chat("small", &[]).await);
         }
-        max.must("DELETE /api/v1/me/keys/laptop", Value::Null).await;
+        max.send_ok("DELETE /api/v1/me/keys/laptop", Value::Null).await;
     }
     assert_eq!(served, [200, 200, 200, 200, 200, 429, 429, 429]);
 
     let adam = root.key("POST /api/v1/sign-in", issuer.sign_in_body("company", &employee("adam", &["platform"]))).await;
     assert_eq!(at(1, &adam).status("GET ~/circuits").await, 200);
-    root.must("PATCH ~/users/adam", json!({ "role": "gateway_user" })).await;
-    until(async || stores.postgres.sql("gateway", "SELECT count(*) FROM outbox").unwrap().trim() == "0").await;
+    root.send_ok("PATCH ~/users/adam", json!({ "role": "gateway_user" })).await;
+    wait_until(async || stores.postgres.sql("gateway", "SELECT count(*) FROM outbox").unwrap().trim() == "0").await;
     stores.postgres.kill().unwrap();
-    until(async || at(1, &adam).status("GET ~/circuits").await == 403).await;
+    wait_until(async || at(1, &adam).status("GET ~/circuits").await == 403).await;
     assert_eq!(at(1, &adam).chat("small", &[]).await, 200);
 }

@@ -34,7 +34,7 @@ async fn entra_users_sign_in_without_email_verified_and_with_groups_overage() {
     let with_groups = |name: &str| merged(user(name), &json!({ "groups": [RED, ADMINS] }));
     company.sign_in_with(&with_groups("ann")).await;
 
-    company.root.must("POST ~/users", json!({ "name": "bob", "email": "bob@example.com" })).await;
+    company.root.send_ok("POST ~/users", json!({ "name": "bob", "email": "bob@example.com" })).await;
     assert_rejected(&company.try_sign_in(&with_groups("bob")).await, 403, "trust_email");
     company.sign_in_with(&merged(with_groups("bob"), &json!({ "xms_edov": true }))).await;
 
@@ -45,7 +45,7 @@ async fn entra_users_sign_in_without_email_verified_and_with_groups_overage() {
     let overage = json!({ "_claim_names": { "groups": "src1" }, "_claim_sources": { "src1": { "endpoint": "https://graph.invalid/" } } });
     let in_many_groups = merged(user("ann"), &overage);
     assert_rejected(&company.try_sign_in(&in_many_groups).await, 403, "groups overage");
-    company.token(&in_many_groups).rejected("GET /v1/models", Value::Null, 401, "groups overage").await;
+    company.token(&in_many_groups).expect_rejection("GET /v1/models", Value::Null, 401, "groups overage").await;
     assert_eq!(company.root.get("~/users/ann").await["role"], "gateway_admin");
     for (groups, role) in [(vec![RED, ADMINS], "gateway_admin"), (vec![RED], "gateway_user")] {
         *company.issuer.graph_groups.lock().unwrap() = Some(groups);
@@ -66,8 +66,8 @@ async fn an_okta_access_token_belongs_to_its_user() {
     let service = company.token(&json!({ "ver": 1, "cid": "0oa2", "sub": "0oa2", "scp": ["llm"], "groups": ["red"] }));
     let me = service.get("/me").await;
     assert_eq!((&me["user"], &me["team"]), (&Value::Null, &json!("red")));
-    company.root.must("DELETE ~/users/Ann", Value::Null).await;
-    access_token("AT.2").rejected("GET /v1/models", Value::Null, 401, "was deleted").await;
+    company.root.send_ok("DELETE ~/users/Ann", Value::Null).await;
+    access_token("AT.2").expect_rejection("GET /v1/models", Value::Null, 401, "was deleted").await;
 }
 
 #[tokio::test]
@@ -94,6 +94,6 @@ async fn github_actions_tokens_are_bound_to_one_organization() {
     assert_eq!(workflow("65", "refs/heads/main").get("/me").await["team"], "red");
     assert_eq!(workflow("65", "refs/tags/v1").chat("small", &[]).await, 200);
     for token in [workflow("66", "refs/heads/main"), workflow("65", "refs/heads/fork")] {
-        token.rejected("GET /v1/models", Value::Null, 401, "required_claims").await;
+        token.expect_rejection("GET /v1/models", Value::Null, 401, "required_claims").await;
     }
 }

@@ -3,8 +3,8 @@
 
 use super::company::{Company, GROUPS, assert_rejected, employee};
 use super::issuer::{Issuer, merged, now_s};
-use crate::command::done;
-use crate::rig::until;
+use crate::command::cli_json;
+use crate::rig::wait_until;
 use crate::stores::Stores;
 use serde_json::{Value, json};
 
@@ -15,9 +15,9 @@ async fn a_link_gives_no_role_or_team_to_keys_that_others_created() {
     let company = Company::start().await;
     let lea = company.sign_in("lea", &["red", "leads"]).await;
     let adam = company.sign_in("adam", &["platform"]).await;
-    lea.rejected("PATCH ~/users/lea", json!({ "email": "olga@example.com" }), 403, "Only an admin").await;
+    lea.expect_rejection("PATCH ~/users/lea", json!({ "email": "olga@example.com" }), 403, "Only an admin").await;
 
-    adam.must("POST ~/users", json!({ "name": "olga", "email": "olga@example.com", "role": "auditor" })).await;
+    adam.send_ok("POST ~/users", json!({ "name": "olga", "email": "olga@example.com", "role": "auditor" })).await;
     let prepared =
         adam.key("POST ~/keys", json!({ "name": "prepared", "user": "olga", "scopes": ["admin", "chat"] })).await;
     let olga = company.sign_in("olga", &["owners", "blue"]).await;
@@ -28,9 +28,9 @@ async fn a_link_gives_no_role_or_team_to_keys_that_others_created() {
 
     // An address that a lead entered links a member of her team, and nobody else.
     for name in ["nina", "rita"] {
-        lea.must("POST ~/users", json!({ "name": name, "email": format!("{name}@example.com") })).await;
+        lea.send_ok("POST ~/users", json!({ "name": name, "email": format!("{name}@example.com") })).await;
     }
-    lea.must("PATCH ~/users/nina", json!({ "suspended": true })).await;
+    lea.send_ok("PATCH ~/users/nina", json!({ "suspended": true })).await;
     let for_rita = lea.key("POST ~/keys", json!({ "name": "for-rita", "user": "rita" })).await;
     let nina = company.sign_in("nina", &["blue"]).await.get("/me").await;
     assert_eq!((&nina["user"], &nina["team"]), (&json!("nina@example.com"), &json!("blue")));
@@ -38,9 +38,9 @@ async fn a_link_gives_no_role_or_team_to_keys_that_others_created() {
     assert_eq!([for_rita.chat("small", &[]).await, for_rita.chat("small", &BLUE).await], [200, 403]);
 
     // A user's name is never matched in place of another user's email address.
-    lea.must("PATCH ~/users/lea", json!({ "name": "Olga Berg" })).await;
+    lea.send_ok("PATCH ~/users/lea", json!({ "name": "Olga Berg" })).await;
     let rows = json!({ "users": [{ "name": "Olga Berg", "email": "berg@example.com", "role": "root_admin" }] });
-    assert_eq!(company.root.must("PUT ~/people", rows).await["refused"], 1);
+    assert_eq!(company.root.send_ok("PUT ~/people", rows).await["refused"], 1);
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn an_address_links_once_and_only_a_root_admin_can_unlink() {
         app.set("issuers.partner", partner.table("domains = ['partner.example']"))
     })
     .await;
-    company.root.must("POST ~/users", json!({ "name": "ann", "email": "ann@example.com", "team": "red" })).await;
+    company.root.send_ok("POST ~/users", json!({ "name": "ann", "email": "ann@example.com", "team": "red" })).await;
     let claims = employee("ann", &["red"]);
     for flag in [json!(null), json!(0), json!("False"), json!(false)] {
         let reply = company.try_sign_in(&merged(claims.clone(), &json!({ "email_verified": flag }))).await;
@@ -62,7 +62,12 @@ async fn an_address_links_once_and_only_a_root_admin_can_unlink() {
     }
     company
         .root
-        .rejected("POST /api/v1/sign-in", partner.sign_in_body("partner", &claims), 403, "cannot sign in the user")
+        .expect_rejection(
+            "POST /api/v1/sign-in",
+            partner.sign_in_body("partner", &claims),
+            403,
+            "cannot sign in the user",
+        )
         .await;
 
     let first = company.sign_in_with(&claims).await;
@@ -73,23 +78,23 @@ async fn an_address_links_once_and_only_a_root_admin_can_unlink() {
     company
         .sign_in("adam", &["platform"])
         .await
-        .rejected("POST ~/users/ann/unlink", json!({}), 403, "root_admin")
+        .expect_rejection("POST ~/users/ann/unlink", json!({}), 403, "root_admin")
         .await;
 
-    assert_eq!(done(&company.app.gateway, &["user", "unlink", "ann", "--yes"]).await["linked"], false);
+    assert_eq!(cli_json(&company.app.gateway, &["user", "unlink", "ann", "--yes"]).await["linked"], false);
     assert_eq!([first.chat("small", &[]).await, token.chat("small", &[]).await], [401; 2]);
     assert_eq!(company.sign_in_with(&successor).await.get("/me").await["user"], "ann");
     assert_eq!(company.token(&successor).chat("small", &[]).await, 200);
     assert_rejected(&company.try_sign_in(&claims).await, 403, "linked to a different identity");
-    let audited = company.audited().await;
+    let audited = company.audit_actions().await;
     assert!(["user.link", "user.unlink"].iter().all(|action| audited.contains(&(*action).to_owned())), "{audited:?}");
 
     // A lead cannot bring a removed user back, and an admin can.
     let lea = company.sign_in("lea", &["red", "leads"]).await;
-    lea.must("DELETE ~/users/ann", Value::Null).await;
-    lea.must("POST ~/users", json!({ "name": "ann", "email": "ann@example.com" })).await;
+    lea.send_ok("DELETE ~/users/ann", Value::Null).await;
+    lea.send_ok("POST ~/users", json!({ "name": "ann", "email": "ann@example.com" })).await;
     assert_rejected(&company.try_sign_in(&successor).await, 403, "was deleted");
-    company.root.must("PATCH ~/users/ann", json!({ "email": "ann@example.com" })).await;
+    company.root.send_ok("PATCH ~/users/ann", json!({ "email": "ann@example.com" })).await;
     assert_eq!(company.token(&merged(successor, &json!({ "jti": "new" }))).chat("small", &[]).await, 200);
 }
 
@@ -109,14 +114,14 @@ async fn an_older_token_does_not_undo_a_newer_change() {
 
     let promoted = token(&["red", "platform"], 200);
     assert_eq!(promoted.status("GET ~/audit").await, 200);
-    company.root.must("PATCH ~/users/adam", json!({ "role": "gateway_user" })).await;
+    company.root.send_ok("PATCH ~/users/adam", json!({ "role": "gateway_user" })).await;
     assert_eq!(token(&["red", "platform"], 100).status("GET ~/audit").await, 403);
 
     // A sign-in that is rejected for lack of a team still removes the role.
     let signed_in = company.sign_in("adam", &["red", "platform"]).await;
     assert_eq!(signed_in.status("GET ~/audit").await, 200);
     assert_rejected(&company.try_sign_in(&employee("adam", &[])).await, 403, "has no team");
-    until(async || signed_in.status("GET ~/audit").await == 403).await;
+    wait_until(async || signed_in.status("GET ~/audit").await == 403).await;
 }
 
 #[tokio::test]
@@ -131,14 +136,14 @@ async fn an_import_does_not_restore_a_removed_or_erased_user() {
             ["mara", "nils"].map(|name| json!({ "id": name, "name": name, "email": format!("{name}@example.com") }));
         json!({ "from": "litellm", "users": users, "keys": keys.collect::<Vec<_>>() })
     };
-    company.root.must("PUT ~/people", import(&["sk-mara-1", "sk-nils-1"])).await;
+    company.root.send_ok("PUT ~/people", import(&["sk-mara-1", "sk-nils-1"])).await;
     assert_eq!(company.root.with_secret("sk-mara-1").chat("small", &[]).await, 200);
-    company.root.must("POST ~/users/mara/forget", json!({})).await;
-    company.root.must("DELETE ~/users/nils", Value::Null).await;
+    company.root.send_ok("POST ~/users/mara/forget", json!({})).await;
+    company.root.send_ok("DELETE ~/users/nils", Value::Null).await;
     let secrets = ["sk-mara-1", "sk-nils-1", "sk-mara-2"];
-    let again = company.root.must("PUT ~/people", import(&secrets)).await;
+    let again = company.root.send_ok("PUT ~/people", import(&secrets)).await;
     assert_eq!((&again["made"], again["skipped"].as_array().unwrap().len()), (&json!(0), 5), "{again}");
-    company.root.rejected("PATCH ~/keys/sk-nils-1", json!({ "user": null }), 409, "permanently disabled").await;
+    company.root.expect_rejection("PATCH ~/keys/sk-nils-1", json!({ "user": null }), 409, "permanently disabled").await;
     for secret in secrets {
         assert_eq!(company.root.with_secret(secret).chat("small", &[]).await, 401, "{secret}");
     }
@@ -157,7 +162,7 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     );
     let old_key =
         company.app.client.create_key(&json!({ "name": "old", "user": "ann", "models": ["large"] })).await.unwrap();
-    company.root.must("PATCH ~/teams/red", json!({ "member_models": ["small"] })).await;
+    company.root.send_ok("PATCH ~/teams/red", json!({ "member_models": ["small"] })).await;
     assert_eq!(company.root.get("~/doctor").await["findings"], json!([]));
 
     // The migration leaves these columns empty in the rows of earlier releases.
@@ -174,7 +179,7 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
         findings.contains("personal_keys_never_expire") && findings.contains(r#"\"old\" (team \"red\")"#),
         "{findings}"
     );
-    company.root.must("PATCH ~/keys/old", json!({ "models": ["large"] })).await;
+    company.root.send_ok("PATCH ~/keys/old", json!({ "models": ["large"] })).await;
     assert!(!company.root.get("~/doctor").await.to_string().contains("keys_exceed_team"));
 }
 

@@ -7,7 +7,7 @@ mod world;
 
 use super::company::{Caller, GROUPS};
 use super::issuer::Issuer;
-use crate::rig::{GATEWAYD, app, report, until};
+use crate::rig::{GATEWAYD, app, report, wait_until};
 use crate::stores::Stores;
 use std::time::Duration;
 use support::{ClusterBuilder, GatewayClient};
@@ -70,7 +70,7 @@ async fn random_actions_on_three_nodes_with_outages() {
                 postgres_fails.then(|| stores.postgres.restart().unwrap());
                 redis_fails.then(|| stores.redis.restart().unwrap());
                 for node in &nodes {
-                    until(async || node.status("GET ~/profiles").await == 200).await;
+                    wait_until(async || node.status("GET ~/profiles").await == 200).await;
                 }
                 // Nodes write revocations from the outage within this time. They must not be attributed to the next
                 // action, and no metric shows how many are pending.

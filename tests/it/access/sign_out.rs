@@ -2,16 +2,16 @@
 
 use super::company::{Caller, GROUPS, employee};
 use super::issuer::Issuer;
-use crate::command::{command, said};
-use crate::rig::{GATEWAYD, until};
+use crate::command::{command, output_text};
+use crate::rig::{GATEWAYD, wait_until};
 use reqwest::redirect::Policy;
 use serde_json::{Value, json};
 use support::{ClusterBuilder, PostgresServer};
 
 /// Approves a device login with this sign-in, and returns the program's credential.
 async fn approve_device(user: &Caller) -> Caller {
-    let started = user.must("POST /oauth/device_authorization", Value::Null).await;
-    user.must("POST /api/v1/me/devices", json!({ "code": started["user_code"] })).await;
+    let started = user.send_ok("POST /oauth/device_authorization", Value::Null).await;
+    user.send_ok("POST /api/v1/me/devices", json!({ "code": started["user_code"] })).await;
     let code = started["device_code"].as_str().unwrap();
     let form = format!("grant_type=urn:ietf:params:oauth:grant-type:device_code&device_code={code}");
     let request = user
@@ -36,7 +36,7 @@ async fn signing_out_revokes_on_all_nodes() {
     let [laptop_program, desktop_program] = [approve_device(&laptop).await, approve_device(&desktop).await];
     let everywhere = async |clients: &[support::GatewayClient], caller: &Caller, status: u16| {
         for client in clients {
-            until(async || Caller(client.with_key(caller.0.key())).status("GET /v1/models").await == status).await;
+            wait_until(async || Caller(client.with_key(caller.0.key())).status("GET /v1/models").await == status).await;
         }
     };
     for caller in [&laptop, &laptop_program, &desktop, &desktop_program] {
@@ -49,12 +49,12 @@ async fn signing_out_revokes_on_all_nodes() {
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();
     std::fs::write(&file, json!({ &endpoint: { "key": laptop.0.key(), "ends_at": "2999" } }).to_string()).unwrap();
     let logout = command(&["--endpoint", &endpoint, "logout"]).env("HOME", home.path()).output().await.unwrap();
-    assert_eq!((logout.status.code(), said(&logout).trim()), (Some(0), "Signed out."));
+    assert_eq!((logout.status.code(), output_text(&logout).trim()), (Some(0), "Signed out."));
     for (caller, status) in [(&laptop, 401), (&laptop_program, 401), (&desktop, 200), (&desktop_program, 200)] {
         everywhere(&cluster.clients, caller, status).await;
     }
     Caller(cluster.clients[0].clone())
-        .rejected("DELETE /api/v1/sign-in", Value::Null, 400, "Only an SSO session")
+        .expect_rejection("DELETE /api/v1/sign-in", Value::Null, 400, "Only an SSO session")
         .await;
 
     // A console session that holds the admin key is revoked, and the key is not.
@@ -74,13 +74,13 @@ async fn signing_out_revokes_on_all_nodes() {
     cluster.nodes[2].kill9().await.unwrap();
     cluster.restart(3).await.unwrap();
     for client in &cluster.clients {
-        until(async || page(client.url("/console/people"), &cookie).await == 401).await;
+        wait_until(async || page(client.url("/console/people"), &cookie).await == 401).await;
         assert_eq!(page(client.url("/console/people"), &other_cookie).await, 200);
     }
 
     // Signing out does not need the database.
     everywhere(&cluster.clients, &phone, 200).await;
     postgres.kill().unwrap();
-    until(async || phone.status("DELETE /api/v1/sign-in").await == 200).await;
+    wait_until(async || phone.status("DELETE /api/v1/sign-in").await == 200).await;
     everywhere(&cluster.clients, &phone, 401).await;
 }

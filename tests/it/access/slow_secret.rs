@@ -1,7 +1,7 @@
 //! A sign-in needs no credentials, so its secret command must not be able to delay other requests.
 
 use super::issuer::Issuer;
-use crate::rig::{app, sized, until};
+use crate::rig::{app, sized_body, wait_until};
 use reqwest::Method;
 use serde_json::json;
 
@@ -29,11 +29,11 @@ async fn sign_ins_with_a_slow_failing_secret_command_do_not_delay_other_requests
     let body = issuer.sign_in_body("company", &json!({ "sub": "ann", "email": "ann@example.com" }));
     let sign_in = |_| tokio::spawn(app.client.request(Method::POST, "/api/v1/sign-in").json(&body).send());
     let sign_ins: Vec<_> = (0..SIGN_INS).map(sign_in).collect();
-    until(async || runs.exists()).await;
+    wait_until(async || runs.exists()).await;
 
     for _ in 0..3 {
         assert_eq!(app.client.request(Method::GET, "/health").send().await.unwrap().status(), 200);
-        assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
+        assert_eq!(app.client.chat(&sized_body("m", "x", 50)).await.unwrap().status, 200);
         assert_eq!(app.client.admin(Method::GET, "/keys", None).await.unwrap().0, 200);
     }
     assert!(sign_ins.iter().all(|sign_in| !sign_in.is_finished()), "the other requests waited for the command");

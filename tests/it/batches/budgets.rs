@@ -1,19 +1,23 @@
 //! Tests budgets for batches: the cost estimate, a rejection that reports the expected cost, and pausing until more
 //! budget is available.
 
-use super::{address, create, create_with, ended, lines, results, when};
+use super::{batch_path, create, create_with, lines, results, wait_for_batch, wait_for_end};
 use crate::rig::{app, client_with};
-use crate::user_management::done;
+use crate::user_management::run_line_json;
 use serde_json::{Value, json};
 use support::{Reply, TestApp};
 
 pub(super) const CENT: u64 = 10_000_000;
 
 /// Starts a gateway on which a batch line has a worst-case cost of $1 and an actual cost of $0.10.
-pub(super) async fn priced() -> TestApp {
+pub(super) async fn start_with_prices() -> TestApp {
     let app =
         app().pool("m", |pool| pool.concurrent(50)).script(Reply::tokens(5).prompt_tokens(5)).start().await.unwrap();
-    done(&app, &["price", "set", "m", "--input-usd-per-million", "10000", "--output-usd-per-million", "10000"]).await;
+    run_line_json(
+        &app,
+        &["price", "set", "m", "--input-usd-per-million", "10000", "--output-usd-per-million", "10000"],
+    )
+    .await;
     app
 }
 
@@ -23,9 +27,9 @@ fn is_paused(batch: &Value) -> bool {
 
 #[tokio::test]
 async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fits_runs() {
-    let app = priced().await;
+    let app = start_with_prices().await;
     let client = client_with(&app, json!({ "name": "evals", "budget_usd": 25 })).await;
-    let batch = ended(&client, &create(&client, &lines(400)).await).await;
+    let batch = wait_for_end(&client, &create(&client, &lines(400)).await).await;
     let message = batch["errors"]["data"][0]["message"].as_str().unwrap();
     assert!(message.contains("would cost about $40.") && message.contains("your API key has only $15."), "{message}");
     assert_eq!((&batch["status"], app.upstream.stats().requests), (&json!("failed"), 100));
@@ -33,7 +37,7 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
     assert_eq!((responses.len(), &errors[0]["error"]["code"]), (100, &json!("insufficient_quota")));
 
     // The worst-case cost of this batch is $130.
-    let batch = ended(&client, &create(&client, &lines(130)).await).await;
+    let batch = wait_for_end(&client, &create(&client, &lines(130)).await).await;
     let extension = &batch["tokligence"];
     assert_eq!(
         (&batch["status"], &extension["cost_nano_usd"], &extension["estimate_nano_usd"]),
@@ -43,52 +47,54 @@ async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fi
 
 #[tokio::test]
 async fn an_exhausted_batch_budget_pauses_it_with_complete_responses_until_raised() {
-    let app = priced().await;
+    let app = start_with_prices().await;
     let created = create_with(&app.client, &lines(60), "24h", &[("x-tokligence-session-budget-usd", "3")]).await;
-    let batch = address(&created);
+    let batch = batch_path(&created);
     let name = created.json()["id"].as_str().unwrap().to_owned();
     // The batch pauses when the remaining budget cannot cover the maximum output of another line.
-    let paused = when(&app.client, &batch, |batch| {
+    let paused = wait_for_batch(&app.client, &batch, |batch| {
         is_paused(batch) && batch["request_counts"]["completed"].as_u64() >= Some(21)
     })
     .await;
     assert!(paused["tokligence"]["paused"].as_str().unwrap().contains("gateway session extend"), "{paused}");
     assert_eq!((&paused["status"], app.upstream.stats().requests), (&json!("in_progress"), 21));
-    assert_eq!(done(&app, &["session", "show", &name]).await["budget_nano_usd"]["used"], 210 * CENT);
-    done(&app, &["session", "extend", &name, "--budget-usd", "10"]).await;
-    let batch = ended(&app.client, &batch).await;
+    assert_eq!(run_line_json(&app, &["session", "show", &name]).await["budget_nano_usd"]["used"], 210 * CENT);
+    run_line_json(&app, &["session", "extend", &name, "--budget-usd", "10"]).await;
+    let batch = wait_for_end(&app.client, &batch).await;
     assert_eq!((&batch["request_counts"]["completed"], is_paused(&batch)), (&json!(60), false));
     assert!(app.upstream.calls().iter().all(|call| call.max_tokens >= Some(85)), "no answer was cut short");
 }
 
 #[tokio::test]
 async fn a_batch_waits_for_its_key_and_the_keys_budget_even_after_rotation() {
-    let app = priced().await;
+    let app = start_with_prices().await;
     let client = client_with(&app, json!({ "name": "evals", "budget_usd": 2 })).await;
     let batch = create(&client, &lines(30)).await;
-    let paused = when(&client, &batch, is_paused).await;
+    let paused = wait_for_batch(&client, &batch, is_paused).await;
     assert!(paused["tokligence"]["paused"].as_str().unwrap().contains("monthly budget of $2.00"), "{paused}");
-    done(&app, &["key", "suspend", "evals"]).await;
-    done(&app, &["quota", "set", "key:evals", "--budget-usd", "10"]).await;
+    run_line_json(&app, &["key", "suspend", "evals"]).await;
+    run_line_json(&app, &["quota", "set", "key:evals", "--budget-usd", "10"]).await;
     let says_so = async || {
-        done(&app, &["batch", "list", "--all-keys"]).await[0]["tokligence"]["paused"].to_string().contains("suspended")
+        run_line_json(&app, &["batch", "list", "--all-keys"]).await[0]["tokligence"]["paused"]
+            .to_string()
+            .contains("suspended")
     };
-    crate::rig::until(says_so).await;
+    crate::rig::wait_until(says_so).await;
     assert_eq!(app.upstream.stats().requests, 11);
-    let secret = done(&app, &["key", "rotate", "evals", "--overlap", "0s"]).await;
-    done(&app, &["key", "resume", "evals"]).await;
+    let secret = run_line_json(&app, &["key", "rotate", "evals", "--overlap", "0s"]).await;
+    run_line_json(&app, &["key", "resume", "evals"]).await;
     let client = client.with_key(secret["key"].as_str().unwrap());
-    assert_eq!(ended(&client, &batch).await["request_counts"]["completed"], 30);
+    assert_eq!(wait_for_end(&client, &batch).await["request_counts"]["completed"], 30);
 }
 
 #[tokio::test]
 async fn an_agent_cannot_bypass_its_session_budget_or_session_count_limit() {
-    let app = priced().await;
+    let app = start_with_prices().await;
     let client = client_with(&app, json!({ "name": "agents", "session_budget_usd": 2, "sessions_per_day": 1 })).await;
     let of_run =
-        async |count| address(&create_with(&client, &lines(count), "24h", &[("x-tokligence-session", "run")]).await);
-    assert_eq!(ended(&client, &of_run(10).await).await["status"], "completed");
-    when(&client, &of_run(10).await, is_paused).await;
+        async |count| batch_path(&create_with(&client, &lines(count), "24h", &[("x-tokligence-session", "run")]).await);
+    assert_eq!(wait_for_end(&client, &of_run(10).await).await["status"], "completed");
+    wait_for_batch(&client, &of_run(10).await, is_paused).await;
     assert_eq!(app.upstream.stats().requests, 11);
     let rejected = create_with(&client, &lines(1), "24h", &[]).await;
     assert!(rejected.status == 402 && rejected.json().to_string().contains("sessions_per_day"), "{}", rejected.json());

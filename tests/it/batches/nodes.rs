@@ -1,8 +1,11 @@
 //! Tests batches on a three-node cluster while nodes or the database crash. `make batches` runs the first test at full
 //! length.
 
-use super::{address, call, create, create_with, ended, has_ended, lines, results, upload, wait_for_release, when};
-use crate::rig::{GATEWAYD, app, report, served, sized, until};
+use super::{
+    batch_path, call, create, create_with, has_ended, lines, results, upload, wait_for_batch, wait_for_end,
+    wait_for_release,
+};
+use crate::rig::{GATEWAYD, app, report, sized_body, upstream_prompts, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -14,23 +17,23 @@ use tokio::time::{Instant, sleep};
 /// The model's rate limit, in requests per second. Interactive traffic cycles through `INTERACTIVE_RATES` (same
 /// unit), and stays at each rate for `PHASE`.
 const LIMIT: u32 = 80;
-const PEOPLE: [u32; 4] = [4, 24, 56, 12];
+const INTERACTIVE_RATES: [u32; 4] = [4, 24, 56, 12];
 const PHASE: Duration = Duration::from_secs(3);
 
 /// The model's response time.
-const ANSWER: Duration = Duration::from_millis(200);
+const RESPONSE_TIME: Duration = Duration::from_millis(200);
 
 /// A generator of interactive requests that runs until it is dropped.
-struct People {
+struct InteractiveLoad {
     clients: Arc<Mutex<Vec<GatewayClient>>>,
     /// Two measurements per request, in milliseconds: the time spent waiting for capacity, and the total latency beyond
     /// the model's response time.
     waits: Arc<Mutex<Vec<[f64; 2]>>>,
-    asking: tokio::task::JoinHandle<()>,
+    task: tokio::task::JoinHandle<()>,
 }
 
-impl People {
-    fn begin(cluster: &Cluster, key: &str) -> Self {
+impl InteractiveLoad {
+    fn start(cluster: &Cluster, key: &str) -> Self {
         let clients = Arc::new(Mutex::new(cluster.clients.clone()));
         let waits = Arc::<Mutex<Vec<[f64; 2]>>>::default();
         let known = clients.clone();
@@ -38,7 +41,7 @@ impl People {
         let key = key.to_owned();
         let asking = tokio::spawn(async move {
             let mut next = Instant::now();
-            let gaps = PEOPLE
+            let gaps = INTERACTIVE_RATES
                 .iter()
                 .cycle()
                 .flat_map(|rate| (0..rate * PHASE.as_secs() as u32).map(|_| Duration::from_secs(1) / *rate));
@@ -52,10 +55,12 @@ impl People {
                     // Try the next node if a node is down, as a load balancer would.
                     for node in 0..3 {
                         if let Ok(reply) =
-                            clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
+                            clients[(count + node) % 3].with_key(&key).chat(&sized_body("m", "person", 100)).await
                         {
-                            let times =
-                                [reply.queue_wait_ms(), reply.elapsed().saturating_sub(ANSWER).as_millis() as f64];
+                            let times = [
+                                reply.queue_wait_ms(),
+                                reply.elapsed().saturating_sub(RESPONSE_TIME).as_millis() as f64,
+                            ];
                             return noted.lock().unwrap().push(if reply.status == 200 {
                                 times
                             } else {
@@ -66,7 +71,7 @@ impl People {
                 });
             }
         });
-        Self { clients, waits, asking }
+        Self { clients, waits, task: asking }
     }
 
     /// Returns the median and the 90th, 95th and 99th percentiles of both measurements since the previous call.
@@ -79,14 +84,14 @@ impl People {
     }
 }
 
-impl Drop for People {
+impl Drop for InteractiveLoad {
     fn drop(&mut self) {
-        self.asking.abort();
+        self.task.abort();
     }
 }
 
 /// Kills and restarts a node. Every other call picks the leader.
-async fn kill(cluster: &mut Cluster, load: &People, count: usize) {
+async fn kill(cluster: &mut Cluster, load: &InteractiveLoad, count: usize) {
     let leader = cluster.leader().await.unwrap();
     let victim = if count.is_multiple_of(2) { leader } else { leader % 3 + 1 };
     cluster.nodes[victim - 1].kill9().await.unwrap();
@@ -96,7 +101,7 @@ async fn kill(cluster: &mut Cluster, load: &People, count: usize) {
     load.clients.lock().unwrap().clone_from(&cluster.clients);
 }
 
-async fn booked(client: &GatewayClient, key: &str) -> u64 {
+async fn recorded_calls(client: &GatewayClient, key: &str) -> u64 {
     let sums = client.admin(Method::GET, "/usage/summary?by=key", None).await.unwrap().1;
     let key_totals = sums["sums"].as_array().into_iter().flatten().find(|sum| sum["name"] == key);
     key_totals.and_then(|sum| sum["calls"].as_u64()).unwrap_or(0)
@@ -108,10 +113,12 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
     let count = whole.unwrap_or(800);
     let between_kills = Duration::from_secs(if whole.is_some() { 25 } else { 4 });
     let server = PostgresServer::start().unwrap();
-    let cluster =
-        ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(LIMIT)).script(Reply::tokens(5).head_delay(ANSWER));
+    let cluster = ClusterBuilder::new(GATEWAYD, 3)
+        .pool("m", |pool| pool.rps(LIMIT))
+        .script(Reply::tokens(5).head_delay(RESPONSE_TIME));
     let mut cluster = cluster.set("identity.database_url", server.create("batches").unwrap()).start().await.unwrap();
-    let load = People::begin(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
+    let load =
+        InteractiveLoad::start(&cluster, &cluster.clients[0].create_key(&json!({ "name": "people" })).await.unwrap());
     let mut without = None;
     if whole.is_some() {
         for count in 0..4 {
@@ -145,7 +152,7 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
     let [responses, errors] = results(&cluster.clients[0], &shown).await;
     assert!(kills >= 1 && errors.iter().all(|error| error["error"]["code"] == "request_lost"), "{errors:?}");
     let mut calls: HashMap<String, u64> = HashMap::new();
-    served(&cluster.upstream)
+    upstream_prompts(&cluster.upstream)
         .into_iter()
         .filter(|text| text != "person")
         .for_each(|text| *calls.entry(text).or_default() += 1);
@@ -155,7 +162,7 @@ async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills(
     // before it sends the upstream request.
     let lost_unsent = errors.len().saturating_sub(calls.values().filter(|calls| **calls == 2).count());
     assert!(lost_unsent <= 2 && errors.len() <= LIMIT as usize / 2, "{} were lost twice", errors.len());
-    until(async || booked(&cluster.clients[0], "test").await >= total_calls).await;
+    wait_until(async || recorded_calls(&cluster.clients[0], "test").await >= total_calls).await;
 
     // Measure utilization from the batch's first line to the last line that waited for capacity.
     let all = cluster.upstream.calls();
@@ -204,7 +211,7 @@ async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once
     cluster.nodes[victim].kill9().await.unwrap();
     cluster.upstream.open();
     let client = &cluster.clients[(victim + 1) % 3];
-    let batch = ended(client, &batch).await;
+    let batch = wait_for_end(client, &batch).await;
     assert_eq!((results(client, &batch).await[0].len(), cluster.upstream.stats().requests), (200, 202));
     for node in [1, 2] {
         assert_eq!(
@@ -220,7 +227,7 @@ async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once
     };
     tokio::time::timeout(Duration::from_secs(45), recovered).await.unwrap();
     cluster.restart(victim + 1).await.unwrap();
-    until(async || booked(&cluster.clients[0], "test").await == 202).await;
+    wait_until(async || recorded_calls(&cluster.clients[0], "test").await == 202).await;
 }
 
 #[tokio::test]
@@ -232,7 +239,7 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
         app.gateway.kill9().await.unwrap();
         app.restart().await.unwrap();
     }
-    let batch = ended(&app.client, &batch).await;
+    let batch = wait_for_end(&app.client, &batch).await;
     assert_eq!(results(&app.client, &batch).await[1][0]["error"]["code"], "request_lost");
     assert_eq!(app.upstream.stats().requests, 2);
 
@@ -241,11 +248,11 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     app.gateway.sigterm().unwrap();
     wait_for_release(&app, 1).await;
     app.upstream.open();
-    app.gateway.wait_exit(crate::rig::PATIENCE).await.unwrap();
+    app.gateway.wait_exit(crate::rig::TEST_TIMEOUT).await.unwrap();
     assert_eq!(app.upstream.stats().requests, 3);
     app.restart().await.unwrap();
     assert_eq!(
-        (&ended(&app.client, &batch).await["request_counts"]["completed"], app.upstream.stats().requests),
+        (&wait_for_end(&app.client, &batch).await["request_counts"]["completed"], app.upstream.stats().requests),
         (&json!(20), 22)
     );
 }
@@ -261,7 +268,7 @@ async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
         app.restart().await.unwrap();
     }
     app.upstream.open();
-    let [responses, errors] = results(&app.client, &ended(&app.client, &batch).await).await;
+    let [responses, errors] = results(&app.client, &wait_for_end(&app.client, &batch).await).await;
     // Four upstream requests were lost. Each line that ended in an error accounts for two of them.
     assert!(errors.len() <= 2 && responses.len() + errors.len() == 8, "{errors:?}");
     assert_eq!(app.upstream.stats().requests as usize, 4 + responses.len());
@@ -277,8 +284,8 @@ async fn the_forecast_uses_past_weeks_and_a_database_failure_costs_no_attempt() 
         INSERT INTO usage_quarters SELECT extract(epoch FROM now())::bigint / 900 - 7 * 96 + later, id, 0, 19 * 900, 0, 0, 0, 0, 0, 0, 0 \
         FROM usage_groups, generate_series(-8, 104) AS later";
     server.sql("batches", last_week).unwrap();
-    let batch = address(&create_with(&app.client, &lines(120), "1m", &[]).await);
-    let shown = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
+    let batch = batch_path(&create_with(&app.client, &lines(120), "1m", &[]).await);
+    let shown = wait_for_batch(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
     let forecast = &shown["tokligence"]["forecast"];
     let likely = forecast["likely"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap().as_second()
         - shown["created_at"].as_i64().unwrap();
@@ -288,11 +295,11 @@ async fn the_forecast_uses_past_weeks_and_a_database_failure_costs_no_attempt() 
     server.kill().unwrap();
     app.upstream.open();
     assert_eq!(call(&app.client, Method::GET, &batch).await.status, 503);
-    assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "person", 50)).await.unwrap().status, 200);
     // Let the database outage last while the running lines complete.
     sleep(Duration::from_secs(6)).await;
     server.restart().unwrap();
-    let batch = ended(&app.client, &batch).await;
+    let batch = wait_for_end(&app.client, &batch).await;
     assert_eq!((results(&app.client, &batch).await[0].len(), app.upstream.stats().requests), (120, 121));
 }
 
@@ -305,6 +312,6 @@ async fn with_per_node_databases_the_node_that_knows_the_key_runs_the_batch() {
     cluster.restart(3).await.unwrap();
     cluster.leader().await.unwrap();
     let client = cluster.clients[2].with_key(&cluster.clients[2].create_key(&json!({ "name": "here" })).await.unwrap());
-    let batch = ended(&client, &create(&client, &lines(30)).await).await;
+    let batch = wait_for_end(&client, &create(&client, &lines(30)).await).await;
     assert_eq!(results(&client, &batch).await[0].len(), 30);
 }

@@ -1,8 +1,8 @@
 //! The built-in list prices apply at a provider's own host, and an upgraded installation keeps its behavior until an admin enables them.
 
-use super::{charged, post};
+use super::{post, post_and_get_cost};
 use crate::rig::{app, client_with};
-use crate::user_management::{done, gateway};
+use crate::user_management::{gateway, run_line_json};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -19,7 +19,7 @@ const CHAT: &str = "/v1/chat/completions";
 
 /// Starts a CONNECT proxy that presents a certificate for `api.openai.com` and passes every tunnel to `upstream`. Returns the proxy's URL
 /// and the path of its certificate authority.
-async fn stand_in_for_openai(dir: &Path, upstream: &Upstream) -> (String, String) {
+async fn start_openai_proxy(dir: &Path, upstream: &Upstream) -> (String, String) {
     let files = TestCa::new().unwrap().write_for(dir, "api.openai.com").unwrap();
     let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
@@ -63,7 +63,7 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
     let upstream = Upstream::start().await;
     upstream.set(reply());
     let postgres = PostgresServer::start().unwrap();
-    let (proxy, authority) = stand_in_for_openai(dir.path(), &upstream).await;
+    let (proxy, authority) = start_openai_proxy(dir.path(), &upstream).await;
     let at_openai = |pool: support::Pool| pool.set("base_url", "https://api.openai.com/v1");
     let app = app().script(reply()).set("upstream.proxy", proxy).env("SSL_CERT_FILE", &authority);
     let app = app.set("identity.database_url", postgres.create("gateway").unwrap());
@@ -71,7 +71,7 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
         app.pool("chat", move |pool| at_openai(pool).set("upstream_model", "gpt-4.1")).pool("openai/*", at_openai);
     // This model is self-hosted, and only shares its name with an OpenAI model.
     let mut app = app.pool("gpt-4o", |pool| pool).set("aliases.best", "chat").start().await.unwrap();
-    let cost = async |app: &TestApp, model| charged(&app.client, CHAT, &chat_body(model, "hi", 100)).await;
+    let cost = async |app: &TestApp, model| post_and_get_cost(&app.client, CHAT, &chat_body(model, "hi", 100)).await;
 
     // GPT-4.1 costs $2 and $8 per million tokens, and GPT-4o $2.50 and $10.
     for (model, cents) in [("chat", 2.4), ("best", 2.4), ("openai/gpt-4o", 3.0)] {
@@ -88,21 +88,22 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
 
     // Only a key that can reach the self-hosted model causes warnings.
     assert_eq!(findings(&app).await, [""; 0]);
-    let note = done(&app, &["key", "create", "--name", "open", "--budget-usd", "5"]).await["notes"][0].clone();
+    let note = run_line_json(&app, &["key", "create", "--name", "open", "--budget-usd", "5"]).await["notes"][0].clone();
     assert!(
         note.as_str().unwrap().contains("no price: gpt-4o. Set a price with `gateway model price set gpt-4o "),
         "{note}"
     );
-    assert_eq!(done(&app, &["quota", "show", "key:open"]).await["notes"], json!([note]));
+    assert_eq!(run_line_json(&app, &["quota", "show", "key:open"]).await["notes"], json!([note]));
     assert_eq!(
         findings(&app).await,
         ["Keys with a budget can use models that have no price: gpt-4o, openai/not-released"]
     );
-    done(&app, &["key", "revoke", "open"]).await;
+    run_line_json(&app, &["key", "revoke", "open"]).await;
 
-    done(&app, &["price", "set", "chat", "--input-usd-per-million", "1", "--output-usd-per-million", "2"]).await;
+    run_line_json(&app, &["price", "set", "chat", "--input-usd-per-million", "1", "--output-usd-per-million", "2"])
+        .await;
     assert_eq!(cost(&app, "best").await.0, 1.0);
-    done(&app, &["price", "rm", "chat"]).await;
+    run_line_json(&app, &["price", "rm", "chat"]).await;
 
     // Keys without a creator's role are the mark of an earlier release.
     postgres.sql("gateway", "UPDATE api_keys SET creator_role = NULL").unwrap();
@@ -112,12 +113,12 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
         findings(&app).await[0],
         "Built-in list prices are available for models that have no price: chat, openai/*"
     );
-    assert_eq!(done(&app, &["config", "export"]).await["builtin_prices"], json!({"list": {"enabled": false}}));
+    assert_eq!(run_line_json(&app, &["config", "export"]).await["builtin_prices"], json!({"list": {"enabled": false}}));
     let file = dir.path().join("settings.toml");
     std::fs::write(&file, "[builtin_prices.list]\nenabled = true\n").unwrap();
-    done(&app, &["config", "apply", file.to_str().unwrap()]).await;
+    run_line_json(&app, &["config", "apply", file.to_str().unwrap()]).await;
     app.restart().await.unwrap();
     assert_eq!((cost(&app, "chat").await.0, findings(&app).await), (2.4, Vec::new()));
-    assert_eq!(done(&app, &["price", "builtin", "disable"]).await["enabled"], false);
+    assert_eq!(run_line_json(&app, &["price", "builtin", "disable"]).await["enabled"], false);
     assert_eq!(cost(&app, "chat").await.0, 0.0);
 }

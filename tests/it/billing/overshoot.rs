@@ -4,7 +4,7 @@
 use super::chance::Chance;
 use super::provider::{CENT, PRICES, Provider, Script};
 use super::{post, start};
-use crate::rig::{GATEWAYD, report, until};
+use crate::rig::{GATEWAYD, report, wait_until};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ClusterBuilder, GatewayClient, PostgresServer};
@@ -109,7 +109,7 @@ async fn run(nodes: &[GatewayClient], provider: &Provider, seed: u64) -> (usize,
 
     let path = format!("/usage?latest=true&limit=100&key={name}");
     let rows = async || nodes[0].admin(Method::GET, &path, None).await.unwrap().1["usage"].as_array().cloned().unwrap();
-    until(async || rows().await.len() == bills.len()).await;
+    wait_until(async || rows().await.len() == bills.len()).await;
     let charged: u64 = rows().await.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum();
     assert!(charged == billed || mix.lacks_prices && charged > billed, "{context}, charged {charged}");
     // The traffic exhausts the budget, and reservations leave most of it usable.

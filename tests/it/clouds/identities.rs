@@ -2,9 +2,9 @@
 
 use super::mock_server::Clouds;
 use super::token_services::POOL;
-use super::{ONE_OF_EACH, ask, text};
-use crate::command::{done, gateway, said};
-use crate::rig::until;
+use super::{ONE_OF_EACH, send_chat, text};
+use crate::command::{cli_json, gateway, output_text};
+use crate::rig::wait_until;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::TestApp;
@@ -15,10 +15,10 @@ const ROLE: &str = "arn:aws:iam::123456789012:role/models";
 /// obtaining the token.
 type Case<'a> = (&'a [(&'a str, &'a str)], &'a str, &'a str);
 
-async fn ways(clouds: &Clouds, table: &str, cases: &[Case<'_>]) {
+async fn assert_token_methods(clouds: &Clouds, table: &str, cases: &[Case<'_>]) {
     for (environment, more, expected) in cases {
         let app = clouds.gateway(&format!("[m]\n{table}\n{more}"), environment).await;
-        let reply = ask(&app.client, "m").await;
+        let reply = send_chat(&app.client, "m").await;
         assert_eq!(reply.status, 200, "{expected}: {}\n{:#?}", text(&reply), findings(&app).await);
         let (auth_method, got) = clouds.last();
         let project = got.path.split_once("/projects/").and_then(|(_, rest)| rest.split('/').next());
@@ -73,7 +73,7 @@ async fn google_credentials_are_resolved_in_sdk_order() {
         (&[], "project = 'own'\napi_key = 'secret-key'", "api_key own"),
         (&[gcloud], "", "person of-person"),
     ];
-    ways(&clouds, "auth = 'google'\nupstream_model = 'gemini-3.5-flash'", &cases).await;
+    assert_token_methods(&clouds, "auth = 'google'\nupstream_model = 'gemini-3.5-flash'", &cases).await;
     assert_eq!(clouds.last().1.header("x-goog-user-project"), "of-person");
 }
 
@@ -95,7 +95,7 @@ async fn azure_credentials_are_resolved_in_sdk_order() {
         (&[tenant, id, pod, ("AZURE_CLIENT_SECRET", "secret-of-app")], "", "secret"),
         (&[], "api_key = 'secret-key'", "api_key"),
     ];
-    ways(&clouds, "auth = 'azure'\nbase_url = 'URL/azure/openai/v1'", &cases).await;
+    assert_token_methods(&clouds, "auth = 'azure'\nbase_url = 'URL/azure/openai/v1'", &cases).await;
 }
 
 #[tokio::test]
@@ -123,7 +123,12 @@ async fn aws_credentials_are_resolved_in_sdk_order() {
         (&[("AWS_BEARER_TOKEN_BEDROCK", "secret-key")], "", "api_key"),
         (&keys, "api_key = 'secret-key'", "api_key"),
     ];
-    ways(&clouds, "auth = 'aws'\nregion = 'eu-west-1'\nupstream_model = 'eu.anthropic.claude-opus-5'", &cases).await;
+    assert_token_methods(
+        &clouds,
+        "auth = 'aws'\nregion = 'eu-west-1'\nupstream_model = 'eu.anthropic.claude-opus-5'",
+        &cases,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -132,9 +137,9 @@ async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_rejected
     let app = clouds.gateway(&format!("{ONE_OF_EACH}\n'gemini-2' = {{ auth = 'google' }}"), &[]).await;
     for _ in 0..2 {
         let models = ["google", "gemini-2", "azure", "aws"].repeat(8);
-        let replies = futures_util::future::join_all(models.iter().map(|model| ask(&app.client, model))).await;
+        let replies = futures_util::future::join_all(models.iter().map(|model| send_chat(&app.client, model))).await;
         assert!(replies.iter().all(|reply| reply.status == 200), "{:?}", replies.iter().map(text).collect::<Vec<_>>());
-        assert_eq!(std::mem::take(&mut clouds.state().given).len(), 3, "one for each cloud, and all are taken back");
+        assert_eq!(std::mem::take(&mut clouds.state().issued).len(), 3, "one for each cloud, and all are taken back");
     }
     assert!(clouds.state().unauthorized >= 3);
 }
@@ -142,47 +147,51 @@ async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_rejected
 #[tokio::test]
 async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recovers() {
     let clouds = Clouds::start().await;
-    clouds.state().life_s = 12;
+    clouds.state().token_lifetime_s = 12;
     let token = clouds.file("pod", "secret-of-pod");
     let environment =
         [("AZURE_TENANT_ID", "tenant"), ("AZURE_CLIENT_ID", "app"), ("AZURE_FEDERATED_TOKEN_FILE", &*token)];
     let spare = "spare = { base_url = 'URL/vendor/v1' }\nfirst = { auth = 'google', fallback = ['spare'] }";
     let app = clouds.gateway(&format!("{ONE_OF_EACH}\n{spare}"), &environment).await;
     let statuses = async || {
-        let (google, azure, aws) =
-            tokio::join!(ask(&app.client, "google"), ask(&app.client, "azure"), ask(&app.client, "aws"));
+        let (google, azure, aws) = tokio::join!(
+            send_chat(&app.client, "google"),
+            send_chat(&app.client, "azure"),
+            send_chat(&app.client, "aws")
+        );
         [google.status, azure.status, aws.status]
     };
     let are =
         async |severity: &str| findings(&app).await.iter().filter(|found| found["severity"] == severity).count() == 3;
-    until(async || clouds.state().given.len() == 3).await;
-    clouds.state().refuses_tokens = true;
+    wait_until(async || clouds.state().issued.len() == 3).await;
+    clouds.state().rejects_token_requests = true;
 
-    until(async || are("warning").await).await;
+    wait_until(async || are("warning").await).await;
     assert_eq!(statuses().await, [200; 3], "the old tokens hold");
-    let doctor = said(&gateway(&app.gateway, &["doctor"]).await).split_whitespace().collect::<Vec<_>>().join(" ");
+    let doctor =
+        output_text(&gateway(&app.gateway, &["doctor"]).await).split_whitespace().collect::<Vec<_>>().join(" ");
     for expected_text in
         ["invalid_grant: the trust was taken back", "AssumeRoleUnauthorizedAccess: the trust", "client_assertion=***"]
     {
         assert!(doctor.contains(expected_text), "{doctor}");
     }
 
-    until(async || are("critical").await).await;
-    let rejected = ask(&app.client, "aws").await;
+    wait_until(async || are("critical").await).await;
+    let rejected = send_chat(&app.client, "aws").await;
     assert_eq!((rejected.status, rejected.error_code()), (502, "upstream_identity_unavailable".to_owned()));
     assert_eq!(
-        (ask(&app.client, "first").await.status, clouds.last().0),
+        (send_chat(&app.client, "first").await.status, clouds.last().0),
         (200, String::new()),
         "another serves, without a token"
     );
-    let tried = said(&gateway(&app.gateway, &["model", "test", "azure"]).await);
+    let tried = output_text(&gateway(&app.gateway, &["model", "test", "azure"]).await);
     assert!(tried.contains("cannot get a cloud access token"), "{tried}");
 
     // In the meantime, the platform has replaced the pod's token file.
     clouds.file("pod", "secret-of-pod-2");
     clouds.state().pod_token = "secret-of-pod-2".into();
-    clouds.state().refuses_tokens = false;
-    until(async || findings(&app).await.is_empty()).await;
+    clouds.state().rejects_token_requests = false;
+    wait_until(async || findings(&app).await.is_empty()).await;
     assert_eq!((statuses().await, clouds.state().unauthorized), ([200; 3], 0), "no token was sent that had ended");
     assert!(![doctor, tried, text(&rejected), app.gateway.log()].concat().contains("secret-"));
 }
@@ -191,14 +200,16 @@ async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recover
 async fn a_rejection_that_echoes_the_token_does_not_leak_it() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;
-    until(async || clouds.state().given.len() == 3).await;
-    let given = clouds.state().given.clone();
+    wait_until(async || clouds.state().issued.len() == 3).await;
+    let given = clouds.state().issued.clone();
     for (model, audience) in [("google", "googleapis"), ("azure", "azure"), ("aws", "aws")] {
         let (token, _) = given.iter().find(|(_, given)| given.audience.contains(audience)).unwrap();
         let rejection = super::mock_server::MockResponse::new(403, json!({ "message": format!("{token} may not") }));
         clouds.state().script = std::iter::repeat_n(rejection, 20).collect();
-        let both =
-            [text(&ask(&app.client, model).await), said(&gateway(&app.gateway, &["model", "test", model]).await)];
+        let both = [
+            text(&send_chat(&app.client, model).await),
+            output_text(&gateway(&app.gateway, &["model", "test", model]).await),
+        ];
         assert!(both.iter().all(|said| said.contains("*** may not") && !said.contains("secret-")), "{both:?}");
     }
 }
@@ -208,8 +219,8 @@ async fn a_token_for_another_audience_is_rejected_and_the_scope_is_configurable(
     let clouds = Clouds::start().await;
     let other = ("TOKLIGENCE_UPSTREAM__AZURE_SCOPE", "https://cognitiveservices.azure.com/.default");
     let app = clouds.gateway(ONE_OF_EACH, &[other]).await;
-    assert_eq!(ask(&app.client, "azure").await.error_code(), "upstream_key_refused");
-    assert!(clouds.state().given.values().any(|given| given.audience == "https://cognitiveservices.azure.com"));
+    assert_eq!(send_chat(&app.client, "azure").await.error_code(), "upstream_key_refused");
+    assert!(clouds.state().issued.values().any(|given| given.audience == "https://cognitiveservices.azure.com"));
 }
 
 #[tokio::test]
@@ -228,11 +239,14 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
         "--upstream-model",
         "eu.anthropic.claude-opus-5",
     ];
-    assert_eq!(done(&app.gateway, &add).await["tried"][0]["calls"][1]["works"], true);
-    done(&app.gateway, &["target", "add", "claude", "vertex", "--auth", "google", "--upstream-model", "claude-opus-5"])
-        .await;
-    let one = ask(&app.client, "claude").await;
-    let other = ask(&app.client, "claude").await;
+    assert_eq!(cli_json(&app.gateway, &add).await["tried"][0]["calls"][1]["works"], true);
+    cli_json(
+        &app.gateway,
+        &["target", "add", "claude", "vertex", "--auth", "google", "--upstream-model", "claude-opus-5"],
+    )
+    .await;
+    let one = send_chat(&app.client, "claude").await;
+    let other = send_chat(&app.client, "claude").await;
     assert_eq!((one.status, other.status), (200, 200));
 
     let url = stranger.url();
@@ -243,9 +257,10 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
     ] {
         let output = gateway(&app.gateway, args).await;
         assert!(
-            output.status.code() == Some(1) && said(&output).contains("will not send the machine's cloud credentials"),
+            output.status.code() == Some(1)
+                && output_text(&output).contains("will not send the machine's cloud credentials"),
             "{}",
-            said(&output)
+            output_text(&output)
         );
     }
     assert_eq!(stranger.state().unauthorized, 0);
@@ -255,9 +270,9 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
 async fn a_request_to_any_other_address_is_detected() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", "https://127.0.0.1:1")]).await;
-    assert_eq!(ask(&app.client, "aws").await.status, 502);
+    assert_eq!(send_chat(&app.client, "aws").await.status, 502);
     drop(app);
-    assert_eq!(clouds.strays().first().map(String::as_str), Some("CONNECT 127.0.0.1:1"));
+    assert_eq!(clouds.take_unexpected_requests().first().map(String::as_str), Some("CONNECT 127.0.0.1:1"));
 
     // Requests without TLS bypass the proxy. Such addresses must all be in one file, whose test overrides each address.
     let names = |text: &str| ["//169.254.", "\"169.254.169", "google.internal"].iter().any(|part| text.contains(part));

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// A request that the mock server received.
 #[derive(Clone, Debug)]
-pub(super) struct Got {
+pub(super) struct ReceivedRequest {
     pub(super) method: String,
     /// The request path, including the query string.
     pub(super) path: String,
@@ -22,7 +22,7 @@ pub(super) struct Got {
     pub(super) body: String,
 }
 
-impl Got {
+impl ReceivedRequest {
     pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
@@ -48,7 +48,7 @@ impl MockResponse {
         Self(status, vec![("content-type", "application/json".to_owned())], body.to_string().into_bytes())
     }
 
-    pub(super) fn with(mut self, name: &'static str, value: &str) -> Self {
+    pub(super) fn with_header(mut self, name: &'static str, value: &str) -> Self {
         self.1.retain(|(known, _)| *known != name);
         self.1.push((name, value.to_owned()));
         self
@@ -59,30 +59,30 @@ impl MockResponse {
 #[derive(Clone, Debug)]
 pub(super) struct IssuedToken {
     /// The method by which the token was obtained, e.g. `metadata` or `metadata>role`.
-    pub(super) way: String,
+    pub(super) auth_method: String,
     pub(super) audience: String,
-    pub(super) ends_us: u64,
+    pub(super) expires_us: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     /// The lifetime of issued tokens, in seconds.
-    pub(super) life_s: u64,
+    pub(super) token_lifetime_s: u64,
     /// Whether every token request is rejected.
-    pub(super) refuses_tokens: bool,
+    pub(super) rejects_token_requests: bool,
     /// The identity token that the platform currently provides to a pod.
     pub(super) pod_token: String,
     /// The DER-encoded public key that verifies signatures by stored keys.
     pub(super) public_key: Vec<u8>,
     /// The issued tokens, indexed by token value. AWS credentials are indexed by session token.
-    pub(super) given: BTreeMap<String, IssuedToken>,
+    pub(super) issued: BTreeMap<String, IssuedToken>,
     /// The requests that models accepted, each with the method by which its token was obtained.
-    pub(super) served: Vec<(String, Got)>,
+    pub(super) served: Vec<(String, ReceivedRequest)>,
     /// The number of requests that models rejected because of their token.
     pub(super) unauthorized: usize,
     /// The responses that models return next, instead of the default response.
     pub(super) script: VecDeque<MockResponse>,
-    strays: Vec<String>,
+    unexpected_requests: Vec<String>,
 }
 
 pub(super) struct Clouds {
@@ -93,8 +93,11 @@ pub(super) struct Clouds {
 
 impl Clouds {
     pub(super) async fn start() -> Self {
-        let state =
-            Arc::new(Mutex::new(State { life_s: 3_600, pod_token: "secret-of-pod".into(), ..State::default() }));
+        let state = Arc::new(Mutex::new(State {
+            token_lifetime_s: 3_600,
+            pod_token: "secret-of-pod".into(),
+            ..State::default()
+        }));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let shared = state.clone();
@@ -122,7 +125,7 @@ impl Clouds {
     }
 
     /// Returns the last request that a model accepted, and the method by which its token was obtained.
-    pub(super) fn last(&self) -> (String, Got) {
+    pub(super) fn last(&self) -> (String, ReceivedRequest) {
         let last = self.state().served.last().cloned();
         last.expect("a model was asked")
     }
@@ -137,15 +140,15 @@ impl Clouds {
     }
 
     /// Removes and returns the received requests that no real cloud would receive.
-    pub(super) fn strays(&self) -> Vec<String> {
-        std::mem::take(&mut self.state().strays)
+    pub(super) fn take_unexpected_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.state().unexpected_requests)
     }
 }
 
 impl Drop for Clouds {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            assert_eq!(self.strays(), [""; 0], "something else than the clouds' services was called");
+            assert_eq!(self.take_unexpected_requests(), [""; 0], "something else than the clouds' services was called");
         }
     }
 }
@@ -161,13 +164,16 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> Option<()> {
     let headers: BTreeMap<_, _> = lines.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.ok()?;
-    let got = Got { method: words.next()?, path: words.next()?, headers, body: String::from_utf8(body).unwrap() };
+    let got =
+        ReceivedRequest { method: words.next()?, path: words.next()?, headers, body: String::from_utf8(body).unwrap() };
     let MockResponse(status, headers, body) = {
         let state = &mut *state.lock().unwrap();
-        token_services::answer(state, &got).or_else(|| model_services::answer(state, &got)).unwrap_or_else(|| {
-            state.strays.push(format!("{} {}", got.method, got.path));
-            MockResponse::new(404, "")
-        })
+        token_services::token_response(state, &got)
+            .or_else(|| model_services::model_response(state, &got))
+            .unwrap_or_else(|| {
+                state.unexpected_requests.push(format!("{} {}", got.method, got.path));
+                MockResponse::new(404, "")
+            })
     };
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let head = format!("HTTP/1.1 {status} -\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n", body.len());

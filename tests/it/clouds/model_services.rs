@@ -1,28 +1,28 @@
 //! Mock model endpoints of the three clouds, at the paths that the official clients call. Each model responds with `hi`
 //! and reports 3 input tokens and 1 output token.
 
-use super::mock_server::{Got, MockResponse, State};
-use super::token_services::{OF_AZURE, OF_GOOGLE, bearer, signer};
+use super::mock_server::{MockResponse, ReceivedRequest, State};
+use super::token_services::{AZURE_AUDIENCE, GOOGLE_AUDIENCE, check_bearer, check_signature};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
+pub(super) fn model_response(state: &mut State, request: &ReceivedRequest) -> Option<MockResponse> {
     let path = request.path.split('?').next()?;
     let key = |header: &str, value: &str| (request.header(header) == value).then(|| Ok("api_key".to_owned()));
     // Azure and Bedrock use the same paths, so Azure's paths have the prefix `/azure` here.
     let auth_method = if path.contains("/projects/") {
-        key("x-goog-api-key", "secret-key").unwrap_or_else(|| bearer(state, request, OF_GOOGLE))
+        key("x-goog-api-key", "secret-key").unwrap_or_else(|| check_bearer(state, request, GOOGLE_AUDIENCE))
     } else if path.starts_with("/azure/") {
         let header = if path.contains("/anthropic/") { "x-api-key" } else { "api-key" };
-        key(header, "secret-key").unwrap_or_else(|| bearer(state, request, OF_AZURE))
+        key(header, "secret-key").unwrap_or_else(|| check_bearer(state, request, AZURE_AUDIENCE))
     } else if ["/anthropic/v1/", "/openai/v1/", "/model/"].iter().any(|start| path.starts_with(start)) {
-        match key("authorization", "Bearer secret-key").unwrap_or_else(|| signer(state, request, "bedrock")) {
+        match key("authorization", "Bearer secret-key").unwrap_or_else(|| check_signature(state, request, "bedrock")) {
             Err(reason) => {
                 state.unauthorized += 1;
                 return Some(
                     MockResponse::new(403, json!({ "message": reason }))
-                        .with("x-amzn-errortype", "ExpiredTokenException:http://a"),
+                        .with_header("x-amzn-errortype", "ExpiredTokenException:http://a"),
                 );
             }
             auth_method => auth_method,
@@ -42,16 +42,16 @@ pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
             ));
         }
     };
-    if let Some(reason) = refusal(request, path) {
+    if let Some(reason) = rejection_reason(request, path) {
         return Some(MockResponse::new(400, json!({ "message": reason })));
     }
     state.served.push((auth_method, request.clone()));
-    state.script.pop_front().or_else(|| hi(request, path))
+    state.script.pop_front().or_else(|| default_response(request, path))
 }
 
 /// Returns the reason that the cloud rejects a request that the model vendor's own API would accept, if there is a
 /// reason.
-fn refusal(request: &Got, path: &str) -> Option<&'static str> {
+fn rejection_reason(request: &ReceivedRequest, path: &str) -> Option<&'static str> {
     let body = request.json();
     let is_invoked = path.starts_with("/model/");
     let version = if is_invoked { "bedrock-2023-05-31" } else { "vertex-2023-10-16" };
@@ -86,7 +86,7 @@ fn refusal(request: &Got, path: &str) -> Option<&'static str> {
     .find_map(|(applies, reason)| applies.then_some(reason))
 }
 
-fn hi(request: &Got, path: &str) -> Option<MockResponse> {
+fn default_response(request: &ReceivedRequest, path: &str) -> Option<MockResponse> {
     let verb = if path.contains("/mistralai/") { "completions" } else { path.rsplit([':', '/']).next()? };
     let (whole, events) = match verb {
         "messages" | "rawPredict" | "streamRawPredict" | "invoke" | "invoke-with-response-stream" => claude_response(),
@@ -130,7 +130,7 @@ fn hi(request: &Got, path: &str) -> Option<MockResponse> {
     let name = |event: &Value| event["type"].as_str().map(|name| format!("event: {name}\n")).unwrap_or_default();
     let text: String = events.iter().map(|event| format!("{}data: {event}\n\n", name(event))).collect();
     let end = if verb == "completions" { "data: [DONE]\n\n" } else { "" };
-    Some(MockResponse::new(200, text + end).with("content-type", "text/event-stream"))
+    Some(MockResponse::new(200, text + end).with_header("content-type", "text/event-stream"))
 }
 
 pub(super) fn claude_response() -> (Value, Vec<Value>) {

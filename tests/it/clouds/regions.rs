@@ -1,10 +1,10 @@
 //! Tests teams that are restricted to regions, and the cost of requests in each region.
 
 use super::mock_server::{Clouds, MockResponse};
-use super::{ask, text};
-use crate::command::{done, gateway, said};
-use crate::market::{Seller, asks, market, served};
-use crate::rig::{app, client_with, until, usage_rows};
+use super::{send_chat, text};
+use crate::command::{cli_json, gateway, output_text};
+use crate::market::{Seller, chat_until_served, llama_body, start_market};
+use crate::rig::{app, client_with, usage_rows, wait_until};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -29,15 +29,15 @@ const MODELS: &str = r#"
 async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
-    done(&app.gateway, &["team", "create", "--name", "legal"]).await;
+    cli_json(&app.gateway, &["team", "create", "--name", "legal"]).await;
     let bound = client_with(&app, json!({ "name": "bound", "team": "legal" })).await;
-    assert_eq!(ask(&bound, "global").await.status, 200);
-    assert_eq!(done(&app.gateway, &["team", "update", "legal", "--regions", "EU"]).await["regions"], json!(["eu"]));
-    until(async || ask(&bound, "global").await.status == 403).await;
+    assert_eq!(send_chat(&bound, "global").await.status, 200);
+    assert_eq!(cli_json(&app.gateway, &["team", "update", "legal", "--regions", "EU"]).await["regions"], json!(["eu"]));
+    wait_until(async || send_chat(&bound, "global").await.status == 403).await;
 
     clouds.state().served.clear();
     for model in ["global", "london", "standard", "unsaid", "global.anthropic.claude-opus-5"] {
-        let rejected = ask(&bound, model).await;
+        let rejected = send_chat(&bound, model).await;
         assert!(
             rejected.error_code() == "region_not_allowed"
                 && text(&rejected).contains("restricted to specific regions (eu)"),
@@ -46,13 +46,13 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
     }
     assert_eq!(clouds.state().served.len(), 0);
     for model in ["zone", "ours", "eu.anthropic.claude-opus-5"] {
-        assert_eq!(ask(&bound, model).await.status, 200, "{model}");
+        assert_eq!(send_chat(&bound, model).await.status, 200, "{model}");
     }
 
     let down = || std::iter::repeat_n(MockResponse::new(503, json!({ "message": "down" })), 3).collect();
     clouds.state().served.clear();
     clouds.state().script = down();
-    assert_eq!(ask(&bound, "claude").await.status, 503);
+    assert_eq!(send_chat(&bound, "claude").await.status, 503);
     let called: Vec<_> = clouds.state().served.iter().map(|(_, got)| format!("{} {}", got.path, got.body)).collect();
     assert!(
         called.len() == 2 && called.iter().all(|call| call.contains("/eu/") || call.contains("\"eu.")),
@@ -60,22 +60,22 @@ async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
     );
     clouds.state().script = down();
     assert_eq!(
-        ask(&app.client, "claude").await.header("x-tokligence-provider"),
+        send_chat(&app.client, "claude").await.header("x-tokligence-provider"),
         "global",
         "who is not bound falls back"
     );
 
-    let explained = done(&app.gateway, &["route", "explain", "claude"]).await;
+    let explained = cli_json(&app.gateway, &["route", "explain", "claude"]).await;
     assert_eq!([0, 1].map(|at| explained["targets"][at]["computes_in"].clone()), [json!([]), json!(["eu"])]);
     let invalid = gateway(&app.gateway, &["team", "update", "legal", "--regions", "the eu"]).await;
-    assert!(invalid.status.code() == Some(1) && said(&invalid).contains("regions"), "{}", said(&invalid));
-    done(&app.gateway, &["team", "update", "legal", "--regions", ""]).await;
-    until(async || ask(&bound, "global").await.status == 200).await;
+    assert!(invalid.status.code() == Some(1) && output_text(&invalid).contains("regions"), "{}", output_text(&invalid));
+    cli_json(&app.gateway, &["team", "update", "legal", "--regions", ""]).await;
+    wait_until(async || send_chat(&bound, "global").await.status == 200).await;
 }
 
 #[tokio::test]
 async fn the_marketplace_never_routes_a_team_to_a_supplier_outside_its_regions() {
-    let market = market().await;
+    let market = start_market().await;
     let mut seller = Seller::start(&market, "seller", 1.0, 4).await;
     let [_, key] = market.account("buyer", 10.0).await.unwrap();
     let buyer = async |expected: u16| {
@@ -88,20 +88,20 @@ async fn the_marketplace_never_routes_a_team_to_a_supplier_outside_its_regions()
             .set("provider.marketplace.max_price_usd_per_million", 20.0)
             .set("provider.marketplace.allowed_networks", vec![toml::Value::from("127.0.0.0/8")]);
         let app = app.start().await.unwrap();
-        done(&app.gateway, &["team", "create", "--name", "legal", "--regions", "eu"]).await;
+        cli_json(&app.gateway, &["team", "create", "--name", "legal", "--regions", "eu"]).await;
         let bound = client_with(&app, json!({ "name": "bound", "team": "legal" })).await;
         for allowed in ["team:legal", "key:test"] {
-            done(&app.gateway, &["marketplace", "allow", allowed]).await;
+            cli_json(&app.gateway, &["marketplace", "allow", allowed]).await;
         }
-        served(&app.client, "anywhere").await;
-        let reply = bound.chat(&asks("at home")).await.unwrap();
+        chat_until_served(&app.client, "anywhere").await;
+        let reply = bound.chat(&llama_body("at home")).await.unwrap();
         assert!(reply.status == expected && (expected == 200 || text(&reply).contains("region")), "{}", text(&reply));
     };
     buyer(503).await;
     let config = seller.gateway.config().unwrap().clone();
     seller.gateway.set_config(config.set("provider.marketplace.region", "eu"));
     seller.gateway.restart().await.unwrap();
-    until(async || {
+    wait_until(async || {
         market.request("GET", "/providers", None, json!(null)).await.unwrap().to_string().contains("\"eu\"")
     })
     .await;
@@ -119,13 +119,13 @@ async fn a_request_is_priced_by_its_region_and_profile() {
     });
     catalogue["vertex_ai/claude-opus-5"]["regional_endpoint_uplift_multiplier"] = 1.1.into();
     let catalogue = clouds.file("catalogue.json", catalogue);
-    done(&app.gateway, &["price", "import", &catalogue]).await;
+    cli_json(&app.gateway, &["price", "import", &catalogue]).await;
     let mut calls = 0;
     let mut costs = async || {
         for model in ["claude", "claude", "claude", "claude", "global", "zone", "standard"] {
             calls += 1;
             // After the first conversation, conversations with the same start rotate among the targets.
-            assert_eq!(ask(&app.client, model).await.status, 200);
+            assert_eq!(send_chat(&app.client, model).await.status, 200);
         }
         let rows = usage_rows(&app.client, calls).await;
         let cost = |row: &serde_json::Value| {
@@ -138,7 +138,7 @@ async fn a_request_is_priced_by_its_region_and_profile() {
 
     let set_price =
         ["price", "set", "claude@frankfurt", "--input-usd-per-million", "7", "--output-usd-per-million", "0"];
-    assert_eq!(done(&app.gateway, &set_price).await.get("notes"), None);
+    assert_eq!(cli_json(&app.gateway, &set_price).await.get("notes"), None);
     assert_eq!(costs().await["frankfurt"], 7);
 }
 
@@ -149,8 +149,11 @@ async fn a_session_with_a_budget_needs_a_price_at_every_target() {
     let agent = client_with(&app, json!({ "name": "agent", "session_budget_nano_usd": 1_000_000_000 })).await;
     let body = support::client::chat_body("claude", "hello", 50);
     for (priced, status) in [("claude@frankfurt", 400), ("claude", 200)] {
-        done(&app.gateway, &["price", "set", priced, "--input-usd-per-million", "1", "--output-usd-per-million", "1"])
-            .await;
+        cli_json(
+            &app.gateway,
+            &["price", "set", priced, "--input-usd-per-million", "1", "--output-usd-per-million", "1"],
+        )
+        .await;
         let reply = agent.chat_with(&body, &[("x-tokligence-session", "run")]).await.unwrap();
         assert!(reply.status == status && (status == 200 || text(&reply).contains("has no price")), "{}", text(&reply));
     }
@@ -160,13 +163,16 @@ async fn a_session_with_a_budget_needs_a_price_at_every_target() {
 async fn a_catalog_target_price_does_not_override_a_manually_set_model_price() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
-    done(&app.gateway, &["price", "set", "claude", "--input-usd-per-million", "1", "--output-usd-per-million", "0"])
-        .await;
+    cli_json(
+        &app.gateway,
+        &["price", "set", "claude", "--input-usd-per-million", "1", "--output-usd-per-million", "0"],
+    )
+    .await;
     let catalogue =
         json!({ "eu.anthropic.claude-opus-5": { "input_cost_per_token": 1e-5, "output_cost_per_token": 0.0 } });
-    done(&app.gateway, &["price", "import", &clouds.file("catalogue.json", catalogue)]).await;
+    cli_json(&app.gateway, &["price", "import", &clouds.file("catalogue.json", catalogue)]).await;
     for _ in 0..4 {
-        ask(&app.client, "claude").await;
+        send_chat(&app.client, "claude").await;
     }
     assert!(usage_rows(&app.client, 4).await.iter().all(|row| row["cost_nano_usd"] == 3_000));
 }

@@ -2,7 +2,7 @@
 
 use super::mock_server::{Clouds, MockResponse};
 use super::model_services::{chunk, claude_response, event_stream, message as frame};
-use super::{ONE_OF_EACH, ask, message, post, text};
+use super::{ONE_OF_EACH, message, post, send_chat, text};
 use crate::rig::usage_rows;
 use serde_json::json;
 use support::client::chat_body;
@@ -44,7 +44,7 @@ async fn every_model_serves_every_client_with_and_without_streaming() {
         ("bedrock-open", "/openai/v1/chat/completions".to_owned()),
     ];
     for (model, path) in &paths {
-        assert_eq!((ask(&app.client, model).await.text(), &clouds.last().1.path), ("hi".to_owned(), path));
+        assert_eq!((send_chat(&app.client, model).await.text(), &clouds.last().1.path), ("hi".to_owned(), path));
         let streamed = app.client.chat_stream(&chat_body(model, "hello", 50)).await.unwrap();
         assert_eq!(streamed.text(), "hi", "{model}: {streamed:?}");
         let gemini = format!("/v1beta/models/{model}:streamGenerateContent?alt=sse");
@@ -127,7 +127,7 @@ async fn cloud_errors_reach_clients_in_the_vendor_format() {
         json!({ "Output": { "__type": "com.amazon.coral.service#UnknownOperationException" }, "Version": "1.0" });
     let exhausted = json!([{ "error": { "code": 429, "message": "Quota exceeded", "status": "RESOURCE_EXHAUSTED" } }]);
     let busy = MockResponse::new(429, json!({ "error": { "code": "429", "message": "Slow down" } }))
-        .with("retry-after-ms", "200");
+        .with_header("retry-after-ms", "200");
     for (model, response, status, expected_text) in [
         ("bedrock-claude", MockResponse::new(200, unknown), 502, "UnknownOperationException"),
         ("bedrock-claude", MockResponse::new(424, json!({ "message": "The model failed" })), 502, "The model failed"),
@@ -183,8 +183,8 @@ async fn the_console_adds_a_cloud_model_without_a_url_or_key() {
     browser.run("document.querySelector('[name=\"set.auth\"]').value = 'google'").await;
     browser.fill("Region", "eu").await;
     browser.press("Test and add").await;
-    browser.read("plain request succeeded").await;
+    browser.wait_for_text("plain request succeeded").await;
     browser.close().await;
-    assert_eq!(ask(&app.client, "claude-opus-5").await.text(), "hi");
+    assert_eq!(send_chat(&app.client, "claude-opus-5").await.text(), "hi");
     assert!(clouds.last().1.path.ends_with("/locations/eu/publishers/anthropic/models/claude-opus-5:rawPredict"));
 }

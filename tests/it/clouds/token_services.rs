@@ -3,7 +3,7 @@
 //!
 //! Every secret here starts with `secret-`.
 
-use super::mock_server::{Got, IssuedToken, MockResponse, State};
+use super::mock_server::{IssuedToken, MockResponse, ReceivedRequest, State};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,15 +11,15 @@ use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RSA_PSS_2048_8192_SHA256, Unpa
 use ring::{digest, hmac};
 use serde_json::{Value, json};
 
-pub(super) const OF_GOOGLE: &str = "https://www.googleapis.com/auth/cloud-platform";
-pub(super) const OF_AZURE: &str = "https://ai.azure.com";
+pub(super) const GOOGLE_AUDIENCE: &str = "https://www.googleapis.com/auth/cloud-platform";
+pub(super) const AZURE_AUDIENCE: &str = "https://ai.azure.com";
 pub(super) const POOL: &str =
     "//iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/pool/providers/prov";
 
 /// The outcome of a token request: the method and the audience of the token, or the reason for the rejection.
 type Verdict = Result<(String, String), String>;
 
-pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
+pub(super) fn token_response(state: &mut State, request: &ReceivedRequest) -> Option<MockResponse> {
     let path = request.path.split('?').next()?;
     let is = |name: &str, value: &str| request.header(name) == value;
     let of_imds = is("x-aws-ec2-metadata-token", "secret-of-imds");
@@ -35,7 +35,7 @@ pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
         }
         ("POST", "/token" | "/v1/token") => check_google(state, request),
         ("POST", _) if path.ends_with(".iam.gserviceaccount.com:generateAccessToken") => {
-            let own = bearer(state, request, "https://www.googleapis.com/auth/");
+            let own = check_bearer(state, request, "https://www.googleapis.com/auth/");
             own.map(|auth_method| {
                 (format!("{auth_method}>account"), request.json()["scope"][0].as_str().unwrap_or_default().to_owned())
             })
@@ -57,7 +57,7 @@ pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
         }
         ("GET", "/latest/meta-data/iam/security-credentials/gw-role") => auth_method(of_imds, "metadata", "aws"),
         ("GET", "/v1/credentials") => auth_method(is("authorization", &state.pod_token), "container", "aws"),
-        ("POST", "/") if request.field("Action") == "AssumeRole" => signer(state, request, "sts")
+        ("POST", "/") if request.field("Action") == "AssumeRole" => check_signature(state, request, "sts")
             .map(|auth_method| (format!("{auth_method}>role{}", request.field("ExternalId")), "aws".to_owned())),
         ("POST", "/") => auth_method(
             request.field("WebIdentityToken") == state.pod_token && request.field("RoleArn").starts_with("arn:"),
@@ -66,10 +66,11 @@ pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
         ),
         _ => return None,
     };
-    let verdict = verdict
-        .and_then(|good| if state.refuses_tokens { Err("the trust was taken back".to_owned()) } else { Ok(good) });
+    let verdict = verdict.and_then(|good| {
+        if state.rejects_token_requests { Err("the trust was taken back".to_owned()) } else { Ok(good) }
+    });
     Some(match verdict {
-        Ok((auth_method, audience)) => give(state, path, auth_method, audience),
+        Ok((auth_method, audience)) => issue_token(state, path, auth_method, audience),
         // Some services echo the request in their error response.
         Err(reason) if path == "/" => MockResponse::new(
             403,
@@ -85,13 +86,13 @@ pub(super) fn answer(state: &mut State, request: &Got) -> Option<MockResponse> {
     })
 }
 
-fn give(state: &mut State, path: &str, auth_method: String, audience: String) -> MockResponse {
-    let token = format!("secret-token-{}-{}", state.given.len(), wall_us());
-    let life = state.life_s;
+fn issue_token(state: &mut State, path: &str, auth_method: String, audience: String) -> MockResponse {
+    let token = format!("secret-token-{}-{}", state.issued.len(), wall_us());
+    let life = state.token_lifetime_s;
     let is_aws = audience == "aws";
     let end_s = wall_us().div_ceil(1_000_000) + life;
     // Services that report the lifetime in seconds count it from the time of their response.
-    state.given.insert(token.clone(), IssuedToken { way: auth_method, audience, ends_us: end_s * 1_000_000 });
+    state.issued.insert(token.clone(), IssuedToken { auth_method, audience, expires_us: end_s * 1_000_000 });
     let end = jiff::Timestamp::from_second(end_s.try_into().unwrap()).unwrap().to_string();
     let body = match path {
         "/" => format!(
@@ -108,10 +109,10 @@ fn give(state: &mut State, path: &str, auth_method: String, audience: String) ->
     MockResponse::new(200, body.as_str().map_or_else(|| body.to_string(), str::to_owned))
 }
 
-fn check_google(state: &State, request: &Got) -> Verdict {
+fn check_google(state: &State, request: &ReceivedRequest) -> Verdict {
     match request.field("grant_type").as_str() {
         "urn:ietf:params:oauth:grant-type:jwt-bearer" => {
-            let claims = verified(state, &request.field("assertion"), "https://oauth2.googleapis.com/token")?;
+            let claims = verify_claims(state, &request.field("assertion"), "https://oauth2.googleapis.com/token")?;
             Ok(("key".to_owned(), claims["scope"].as_str().unwrap_or_default().to_owned()))
         }
         "urn:ietf:params:oauth:grant-type:token-exchange"
@@ -120,13 +121,13 @@ fn check_google(state: &State, request: &Got) -> Verdict {
             Ok(("pod".to_owned(), request.field("scope")))
         }
         "refresh_token" if request.field("refresh_token") == "secret-refresh" => {
-            Ok(("person".to_owned(), OF_GOOGLE.to_owned()))
+            Ok(("person".to_owned(), GOOGLE_AUDIENCE.to_owned()))
         }
         _ => Err("no such grant".to_owned()),
     }
 }
 
-fn check_entra(state: &State, request: &Got) -> Verdict {
+fn check_entra(state: &State, request: &ReceivedRequest) -> Verdict {
     let assertion = request.field("client_assertion");
     let here = format!("http://{}{}", request.header("host"), request.path);
     let is_asserted =
@@ -137,14 +138,14 @@ fn check_entra(state: &State, request: &Got) -> Verdict {
         }
         () if request.field("client_secret") == "secret-of-app" => "secret",
         () if is_asserted && assertion == state.pod_token => "pod",
-        () if is_asserted => verified(state, &assertion, &here).map(|_| "certificate")?,
+        () if is_asserted => verify_claims(state, &assertion, &here).map(|_| "certificate")?,
         () => return Err("no credentials".to_owned()),
     };
     Ok((auth_method.to_owned(), request.field("scope").strip_suffix("/.default").ok_or("no scope")?.to_owned()))
 }
 
 /// Returns the claims of a token after verifying that the stored key signed it for `audience`.
-fn verified(state: &State, token: &str, audience: &str) -> Result<Value, String> {
+fn verify_claims(state: &State, token: &str, audience: &str) -> Result<Value, String> {
     let parts: Vec<_> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).unwrap_or_default()).collect();
     let ([header, claims, signature], Some((text, _))) = (&parts[..], token.rsplit_once('.')) else {
         return Err("no JWT".into());
@@ -158,22 +159,22 @@ fn verified(state: &State, token: &str, audience: &str) -> Result<Value, String>
     if holds { Ok(claims) } else { Err("wrong audience, or ended".to_owned()) }
 }
 
-fn given(state: &State, token: &str, audience: &str) -> Result<String, String> {
+fn check_issued_token(state: &State, token: &str, audience: &str) -> Result<String, String> {
     let given =
-        state.given.get(token).filter(|given| given.audience.starts_with(audience) && wall_us() < given.ends_us);
+        state.issued.get(token).filter(|given| given.audience.starts_with(audience) && wall_us() < given.expires_us);
     given
-        .map(|given| given.way.clone())
+        .map(|given| given.auth_method.clone())
         .ok_or_else(|| format!("`{token}` is unknown, has ended, or is not for {audience}"))
 }
 
 /// Returns the method by which the request's bearer token was obtained.
-pub(super) fn bearer(state: &State, request: &Got, audience: &str) -> Result<String, String> {
-    given(state, request.header("authorization").trim_start_matches("Bearer "), audience)
+pub(super) fn check_bearer(state: &State, request: &ReceivedRequest, audience: &str) -> Result<String, String> {
+    check_issued_token(state, request.header("authorization").trim_start_matches("Bearer "), audience)
 }
 
 /// Returns the method by which the request's signing keys were obtained. For stored keys, the key's name is the method,
 /// e.g. `environment` with the secret `secret-environment`.
-pub(super) fn signer(state: &State, got: &Got, service: &str) -> Result<String, String> {
+pub(super) fn check_signature(state: &State, got: &ReceivedRequest, service: &str) -> Result<String, String> {
     let part = |name: &str| got.header("authorization").split([' ', ',']).find_map(|part| part.strip_prefix(name));
     let (Some((id, scope)), Some(names)) =
         (part("Credential=").and_then(|credential| credential.split_once('/')), part("SignedHeaders="))
@@ -182,7 +183,7 @@ pub(super) fn signer(state: &State, got: &Got, service: &str) -> Result<String, 
     };
     let (auth_method, secret) = match got.header("x-amz-security-token") {
         "" => (id.to_owned(), format!("secret-{id}")),
-        session => (given(state, session, "aws")?, format!("{session}-key")),
+        session => (check_issued_token(state, session, "aws")?, format!("{session}-key")),
     };
     let hash = |text: &str| hex::encode(digest::digest(&digest::SHA256, text.as_bytes()));
     let lines: String = names.split(';').map(|name| format!("{name}:{}\n", got.header(name))).collect();

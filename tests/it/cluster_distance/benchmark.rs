@@ -1,8 +1,8 @@
 //! Measures what distance between nodes costs. `make bench-distance` sets `DISTANCE_AIMS` to run all distances and check the targets in
 //! `docs/internals/benchmarks.md`. Without it, one short run checks only that every request is served within the limit.
 
-use super::{clients_that_need_the_leader, fail_over, has_measured, three_nodes};
-use crate::rig::{begin, replies, report, sized};
+use super::{clients_that_need_the_leader, cluster_builder, fail_over, wait_for_round_trip};
+use crate::rig::{join_replies, report, sized_body, spawn_chat};
 use std::time::Duration;
 use support::{Cluster, Distance, GatewayClient, Reply, Script};
 
@@ -13,10 +13,10 @@ const RESPONSE_TIME: Duration = Duration::from_secs(1);
 async fn latencies_ms(clients: &[GatewayClient], leader: usize, rounds: u32) -> Vec<f64> {
     let mut pending = Vec::new();
     for number in 0..12 * rounds as usize {
-        pending.push(begin(&clients[(leader + number % 2) % 3], sized("m", "x", 60), &[]));
+        pending.push(spawn_chat(&clients[(leader + number % 2) % 3], sized_body("m", "x", 60), &[]));
         tokio::time::sleep(Duration::from_millis(number as u64 * 37 % 100)).await;
     }
-    let replies = replies(pending).await;
+    let replies = join_replies(pending).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
     let mut times_ms: Vec<f64> = replies.iter().map(|reply| reply.elapsed().as_secs_f64() * 1_000.0).collect();
     times_ms.sort_by(f64::total_cmp);
@@ -28,7 +28,8 @@ async fn usable_concurrency(cluster: &Cluster, rounds: u32) -> f64 {
     cluster.upstream.clear();
     let clients = cluster.clients.iter().cycle().take((PERMITS * (rounds + 1)) as usize);
     let timeout = [("x-tokligence-timeout-ms", "60000".to_owned())];
-    let replies = replies(clients.map(|client| begin(client, sized("narrow", "x", 60), &timeout)).collect()).await;
+    let replies =
+        join_replies(clients.map(|client| spawn_chat(client, sized_body("narrow", "x", 60), &timeout)).collect()).await;
     assert!(replies.iter().all(|reply| reply.status == 200));
     assert!(cluster.upstream.stats().models["narrow"].peak_in_flight <= u64::from(PERMITS));
     let mut arrivals_us: Vec<u64> = cluster.upstream.calls().iter().map(|call| call.arrived_us).collect();
@@ -48,12 +49,12 @@ async fn distant_nodes_serve_a_saturated_model_within_its_limit() {
     let mut overhead_ms = 0.0;
     for &round_trip_ms in round_trips_ms {
         let script = Script::default().on_model("narrow", Reply::tokens(1).head_delay(RESPONSE_TIME));
-        let cluster = three_nodes().distance(Distance::ms(round_trip_ms)).script(script);
+        let cluster = cluster_builder().distance(Distance::ms(round_trip_ms)).script(script);
         let cluster = cluster.pool("m", |pool| pool).pool("narrow", |pool| pool.concurrent(PERMITS));
         let mut cluster = cluster.start().await.unwrap();
         let clients = clients_that_need_the_leader(&cluster).await;
         let leader = cluster.leader().await.unwrap();
-        has_measured(&clients[leader - 1], round_trip_ms).await;
+        wait_for_round_trip(&clients[leader - 1], round_trip_ms).await;
 
         // The decision time is the latency beyond the median of a key that is admitted from memory.
         let local_ms = latencies_ms(&cluster.clients, leader, rounds).await;

@@ -10,29 +10,29 @@ use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex};
 
 /// A received request: its path, and its JSON body or form fields. A file is represented by its name, size and hash.
-pub(crate) type Got = (String, Value);
+pub(crate) type ReceivedRequest = (String, Value);
 
 #[derive(Clone, Default)]
 pub(crate) struct Provider {
     pub(crate) url: String,
-    got: Arc<Mutex<Vec<Got>>>,
+    received: Arc<Mutex<Vec<ReceivedRequest>>>,
 }
 
 impl Provider {
     pub(crate) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let provider = Self { url: format!("http://{}/v1", listener.local_addr().unwrap()), ..Self::default() };
-        let routes = Router::new().fallback(answer).with_state(provider.clone());
+        let routes = Router::new().fallback(respond).with_state(provider.clone());
         tokio::spawn(async move { axum::serve(listener, routes).await });
         provider
     }
 
-    pub(crate) fn got(&self) -> Vec<Got> {
-        self.got.lock().unwrap().clone()
+    pub(crate) fn received(&self) -> Vec<ReceivedRequest> {
+        self.received.lock().unwrap().clone()
     }
 
     pub(crate) fn last(&self) -> Value {
-        self.got().pop().unwrap().1
+        self.received().pop().unwrap().1
     }
 }
 
@@ -64,10 +64,10 @@ fn events(all: &[Value], end: &str) -> Response {
     ([("content-type", "text/event-stream")], body).into_response()
 }
 
-async fn answer(State(provider): State<Provider>, request: Request) -> Response {
+async fn respond(State(provider): State<Provider>, request: Request) -> Response {
     let path = request.uri().path().to_owned();
     let body = read(request).await;
-    provider.got.lock().unwrap().push((path.clone(), body.clone()));
+    provider.received.lock().unwrap().push((path.clone(), body.clone()));
     if body["model"] == "down" {
         return (axum::http::StatusCode::SERVICE_UNAVAILABLE, "{}").into_response();
     }

@@ -1,6 +1,6 @@
 //! Tests external guardrails as operators configure them. `services/name-finder/Makefile` tests `tokligence-names` itself.
 
-use crate::command::{done, gateway, said};
+use crate::command::{cli_json, gateway, output_text};
 use crate::rig::{app, client_with};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -17,16 +17,16 @@ async fn name_detection_runs_only_where_it_is_enabled() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     // This server responds, but not in the format of the real program.
     let other = Hook::start(&[]).await.unwrap();
-    done(&app.gateway, &["team", "create", "--name", "clinic"]).await;
+    cli_json(&app.gateway, &["team", "create", "--name", "clinic"]).await;
     let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
     let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", other.url()]).await;
     for expected_text in
         ["names: disabled, monitor for team clinic", "Start `tokligence-names`", "more than 150,000 new characters"]
     {
-        assert!(said(&set).contains(expected_text), "{}", said(&set));
+        assert!(output_text(&set).contains(expected_text), "{}", output_text(&set));
     }
-    done(&app.gateway, &["firewall", "set", "all", "redact"]).await;
-    done(&app.gateway, &["firewall", "set", "all", "redact", "--team", "clinic"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "all", "redact"]).await;
+    cli_json(&app.gateway, &["firewall", "set", "all", "redact", "--team", "clinic"]).await;
     let body = chat_body("m", "Ann Lee", 20);
     assert_eq!((app.client.chat(&body).await.unwrap().status, clinic.chat(&body).await.unwrap().status), (200, 503));
 }
@@ -50,7 +50,11 @@ async fn cloud_guardrails_are_configured_by_name_and_errors_are_reported() {
         (&["--names", "--entity", "PERSONS"], "chosen from PERSON, LOCATION"),
     ] {
         let output = set(args).await;
-        assert!(!output.status.success() && said(&output).contains(expected_text), "{args:?}: {}", said(&output));
+        assert!(
+            !output.status.success() && output_text(&output).contains(expected_text),
+            "{args:?}: {}",
+            output_text(&output)
+        );
     }
     for (args, kind, url) in [
         (&["--bedrock-guardrail", arn][..], "bedrock_guardrail", "https://bedrock-runtime.eu-central-1.amazonaws.com"),

@@ -1,17 +1,17 @@
 //! Test cases for bad requests: bodies, framing, request heads, credentials and routes.
 
-use super::Expect::{Admin, Anthropic, Bare, Closed, Gemini, Openai, Served, ServedOrClosed};
+use super::Expect::{Admin, Anthropic, Closed, Gemini, Openai, Served, ServedOrClosed, StatusOnly};
 use super::{Case, SendMode, case};
 
 const CHAT: &str = "POST /v1/chat/completions HTTP/1.1";
 const MESSAGES: &str = r#""messages":[{"role":"user","content":"hello"}]"#;
 
 /// A builder of raw request bytes that uses a valid API key.
-pub(crate) struct Wire {
+pub(crate) struct RequestFactory {
     pub(crate) key: String,
 }
 
-impl Wire {
+impl RequestFactory {
     /// Builds an authenticated request with the given request line, header lines and body.
     pub(crate) fn raw(&self, line: &str, headers: &[&str], body: &[u8]) -> Vec<u8> {
         let mut text = format!("{line}\r\nHost: gateway\r\nAuthorization: Bearer {}\r\n", self.key);
@@ -37,7 +37,7 @@ impl Wire {
 
     /// Builds a chat request for the model `m` with the additional JSON fields in `members`.
     pub(crate) fn chat(&self, members: &str) -> Vec<u8> {
-        self.post(good(members).as_bytes())
+        self.post(valid_body(members).as_bytes())
     }
 
     fn get(&self, path: &str, headers: &[&str]) -> Vec<u8> {
@@ -47,7 +47,7 @@ impl Wire {
 
 /// Returns a valid body with a model, messages and the fields in `members`. `members` must be empty or start with a
 /// comma.
-pub(crate) fn good(members: &str) -> String {
+pub(crate) fn valid_body(members: &str) -> String {
     format!(r#"{{"model":"m",{MESSAGES}{members}}}"#)
 }
 
@@ -56,7 +56,7 @@ fn invalid(param: &'static str) -> super::Expect {
 }
 
 /// Returns the cases that test the content of the body.
-pub(crate) fn bodies(factory: &Wire) -> Vec<Case> {
+pub(crate) fn bodies(factory: &RequestFactory) -> Vec<Case> {
     let post = |name, body: &[u8], expect| case(name, factory.post(body), expect);
     let chat = |name, members: &str, expect| case(name, factory.chat(members), expect);
     let model = |name, model: &str, expect| post(name, format!(r#"{{"model":{model},{MESSAGES}}}"#).as_bytes(), expect);
@@ -66,7 +66,7 @@ pub(crate) fn bodies(factory: &Wire) -> Vec<Case> {
         post("an empty body", b"", invalid("")),
         post("a broken body", br#"{"model":"m","messages":[{"ro"#, invalid("")),
         post("a comma too many", br#"{"model":"m",}"#, invalid("")),
-        post("something behind the body", format!("{} x", good("")).as_bytes(), invalid("")),
+        post("something behind the body", format!("{} x", valid_body("")).as_bytes(), invalid("")),
         post("an array", b"[]", invalid("")),
         post("a number", b"7", invalid("")),
         post("null", b"null", invalid("")),
@@ -121,18 +121,18 @@ pub(crate) fn bodies(factory: &Wire) -> Vec<Case> {
         ),
         post("ten thousand levels without an end", "[".repeat(10_000).as_bytes(), invalid("")),
         post("invalid UTF-8", &[br#"{"model":"m"#.as_slice(), b"\xff\xfe\"}"].concat(), invalid("")),
-        post("UTF-16", &good("").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), invalid("")),
-        post("a byte order mark", format!("\u{feff}{}", good("")).as_bytes(), invalid("")),
+        post("UTF-16", &valid_body("").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), invalid("")),
+        post("a byte order mark", format!("\u{feff}{}", valid_body("")).as_bytes(), invalid("")),
         post("NUL in a text", b"{\"model\":\"m\0\",\"messages\":[{}]}", invalid("")),
-        post("NUL behind the body", format!("{}\0", good("")).as_bytes(), invalid("")),
+        post("NUL behind the body", format!("{}\0", valid_body("")).as_bytes(), invalid("")),
         post("only NULs", &[0; 4_096], invalid("")),
-        post("a member name of a megabyte", good(&format!(r#","{}":1"#, "x".repeat(1 << 20))).as_bytes(), Served),
-        post("fifty thousand members", good(&r#","x":1"#.repeat(50_000)).as_bytes(), Served),
+        post("a member name of a megabyte", valid_body(&format!(r#","{}":1"#, "x".repeat(1 << 20))).as_bytes(), Served),
+        post("fifty thousand members", valid_body(&r#","x":1"#.repeat(50_000)).as_bytes(), Served),
     ]
 }
 
 /// Returns the cases that test the body's framing and transfer speed.
-pub(crate) fn framing(factory: &Wire) -> Vec<Case> {
+pub(crate) fn framing(factory: &RequestFactory) -> Vec<Case> {
     let framed = |name, headers: &[&str], body: &[u8], expect| case(name, factory.raw(CHAT, headers, body), expect);
     let too_large = || Openai(413, "request_too_large", "");
     let late = || Openai(408, "request_timeout", "");
@@ -145,20 +145,20 @@ pub(crate) fn framing(factory: &Wire) -> Vec<Case> {
         framed("50 MB, if it may", &["Content-Length: 52428800", "Expect: 100-continue"], b"", too_large()),
         sent(
             "50 MB that come",
-            SendMode::Pour(factory.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
+            SendMode::Flood(factory.raw(CHAT, &["Content-Length: 52428800"], b""), vec![b' '; 1 << 20], 50),
             too_large(),
         ),
-        sent("50 MB in chunks", SendMode::Pour(factory.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
-        framed("a length of 2^64 and more", &["Content-Length: 99999999999999999999"], b"", Bare(400)),
-        framed("a length below zero", &["Content-Length: -1"], b"", Bare(400)),
-        framed("a length that is no number", &["Content-Length: ten"], b"", Bare(400)),
-        framed("two lengths", &["Content-Length: 2", "Content-Length: 3"], b"{}", Bare(400)),
-        framed("a coding nobody knows", &["Transfer-Encoding: zip"], b"", Bare(400)),
-        framed("chunks", &[chunked], format!("{}0\r\n\r\n", chunk(&good(""))).as_bytes(), Served),
+        sent("50 MB in chunks", SendMode::Flood(factory.raw(CHAT, &[chunked], b""), megabyte, 50), too_large()),
+        framed("a length of 2^64 and more", &["Content-Length: 99999999999999999999"], b"", StatusOnly(400)),
+        framed("a length below zero", &["Content-Length: -1"], b"", StatusOnly(400)),
+        framed("a length that is no number", &["Content-Length: ten"], b"", StatusOnly(400)),
+        framed("two lengths", &["Content-Length: 2", "Content-Length: 3"], b"{}", StatusOnly(400)),
+        framed("a coding nobody knows", &["Transfer-Encoding: zip"], b"", StatusOnly(400)),
+        framed("chunks", &[chunked], format!("{}0\r\n\r\n", chunk(&valid_body(""))).as_bytes(), Served),
         framed(
             "chunks with trailers",
             &[chunked],
-            format!("{}0\r\nX-T: 1\r\n\r\n", chunk(&good(""))).as_bytes(),
+            format!("{}0\r\nX-T: 1\r\n\r\n", chunk(&valid_body(""))).as_bytes(),
             Served,
         ),
         framed("a chunk of no size", &[chunked], b"zz\r\n{}\r\n0\r\n\r\n", Openai(400, "", "")),
@@ -179,8 +179,8 @@ pub(crate) fn framing(factory: &Wire) -> Vec<Case> {
             "JSON under the name of text",
             factory.raw(
                 CHAT,
-                &["Content-Type: text/plain", &format!("Content-Length: {}", good("").len())],
-                good("").as_bytes(),
+                &["Content-Type: text/plain", &format!("Content-Length: {}", valid_body("").len())],
+                valid_body("").as_bytes(),
             ),
             Served,
         ),
@@ -194,31 +194,31 @@ pub(crate) fn framing(factory: &Wire) -> Vec<Case> {
 }
 
 /// Returns the cases that test the request line and headers.
-pub(crate) fn heads(factory: &Wire) -> Vec<Case> {
+pub(crate) fn heads(factory: &RequestFactory) -> Vec<Case> {
     let bytes = |name, bytes: &[u8], expect| case(name, bytes.to_vec(), expect);
-    let with = |name, header: &str, expect| case(name, factory.post_with(&[header], good("").as_bytes()), expect);
+    let with = |name, header: &str, expect| case(name, factory.post_with(&[header], valid_body("").as_bytes()), expect);
     let line = |name, line: &str, expect| {
-        let length = format!("Content-Length: {}", good("").len());
-        case(name, factory.raw(line, &[length.as_str()], good("").as_bytes()), expect)
+        let length = format!("Content-Length: {}", valid_body("").len());
+        case(name, factory.raw(line, &[length.as_str()], valid_body("").as_bytes()), expect)
     };
     let many: Vec<String> = (0..200).map(|i| format!("X-H{i}: 1")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let long_path = format!("/v1/{}", "a".repeat(70_000));
     let pour = |name, start: &str, piece: &[u8], times, expect| Case {
         name,
-        send: SendMode::Pour(start.as_bytes().to_vec(), piece.to_vec(), times),
+        send: SendMode::Flood(start.as_bytes().to_vec(), piece.to_vec(), times),
         expect,
     };
     let old = format!(
         "POST /v1/chat/completions HTTP/1.0\r\nAuthorization: Bearer {}\r\nContent-Length: {}\r\n\r\n{}",
         factory.key,
-        good("").len(),
-        good("")
+        valid_body("").len(),
+        valid_body("")
     );
     vec![
         case(
             "two hundred headers",
-            factory.post_with(&many, good("").as_bytes()),
+            factory.post_with(&many, valid_body("").as_bytes()),
             Openai(431, "headers_too_large", ""),
         ),
         with("a header of 64 KB", &format!("X-Long: {}", "a".repeat(64 << 10)), Openai(431, "headers_too_large", "")),
@@ -237,16 +237,16 @@ pub(crate) fn heads(factory: &Wire) -> Vec<Case> {
             Openai(431, "headers_too_large", ""),
         ),
         case("a path of 70 KB", factory.get(&long_path, &[]), Openai(431, "headers_too_large", "")),
-        with("a header without a colon", "X-Header", Bare(400)),
-        with("NUL in a header", "X-Header: a\0b", Bare(400)),
-        with("a space in a header's name", "X Header: a", Bare(400)),
-        with("an empty header name", ": a", Bare(400)),
-        bytes("a TLS hello", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n", Bare(400)),
-        bytes("only line ends and NULs", b"\r\n\r\n\0\0\0\0\r\n\r\n", Bare(400)),
-        bytes("another protocol", b"EHLO gateway\r\nMAIL FROM:<a@b>\r\n\r\n", Bare(400)),
-        line("an unknown version", "POST /v1/chat/completions HTTP/9.9", Bare(400)),
-        line("a request line without a version", "POST /v1/chat/completions", Bare(400)),
-        line("a path without a slash", "POST v1/chat/completions HTTP/1.1", Bare(400)),
+        with("a header without a colon", "X-Header", StatusOnly(400)),
+        with("NUL in a header", "X-Header: a\0b", StatusOnly(400)),
+        with("a space in a header's name", "X Header: a", StatusOnly(400)),
+        with("an empty header name", ": a", StatusOnly(400)),
+        bytes("a TLS hello", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n", StatusOnly(400)),
+        bytes("only line ends and NULs", b"\r\n\r\n\0\0\0\0\r\n\r\n", StatusOnly(400)),
+        bytes("another protocol", b"EHLO gateway\r\nMAIL FROM:<a@b>\r\n\r\n", StatusOnly(400)),
+        line("an unknown version", "POST /v1/chat/completions HTTP/9.9", StatusOnly(400)),
+        line("a request line without a version", "POST /v1/chat/completions", StatusOnly(400)),
+        line("a path without a slash", "POST v1/chat/completions HTTP/1.1", StatusOnly(400)),
         bytes("a head that stops", b"POST /v1/chat/completions HTTP/1.1\r\nHost: ga", Closed),
         Case {
             name: "a head byte by byte",
@@ -291,7 +291,7 @@ pub(crate) fn heads(factory: &Wire) -> Vec<Case> {
             without_key("Authorization: Bearer tok_\u{fffd}ż\r\n"),
             Openai(401, "invalid_api_key", ""),
         ),
-        case("the key in the address", keyed_address(factory), Openai(401, "invalid_api_key", "")),
+        case("the key in the address", with_key_in_url(factory), Openai(401, "invalid_api_key", "")),
         with("a priority of words", "X-Tokligence-Priority: soon", invalid("x-tokligence-priority")),
         with("a priority below zero", "X-Tokligence-Priority: -1", invalid("x-tokligence-priority")),
         with("a priority of 32", "X-Tokligence-Priority: 32", invalid("x-tokligence-priority")),
@@ -303,18 +303,18 @@ pub(crate) fn heads(factory: &Wire) -> Vec<Case> {
 }
 
 fn without_key(header: &str) -> Vec<u8> {
-    let body = good("");
+    let body = valid_body("");
     format!("{CHAT}\r\nHost: gateway\r\n{header}Content-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-fn keyed_address(factory: &Wire) -> Vec<u8> {
-    let body = good("");
+fn with_key_in_url(factory: &RequestFactory) -> Vec<u8> {
+    let body = valid_body("");
     let line = format!("POST /v1/chat/completions?key={} HTTP/1.1", factory.key);
     format!("{line}\r\nHost: gateway\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
 /// Returns the cases that test routing.
-pub(crate) fn routes(factory: &Wire) -> Vec<Case> {
+pub(crate) fn routes(factory: &RequestFactory) -> Vec<Case> {
     let get = |name, path: &str, headers: &[&str], expect| case(name, factory.get(path, headers), expect);
     let unknown = || Openai(404, "unknown_url", "");
     let method = |name, line: &str| {

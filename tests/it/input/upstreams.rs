@@ -1,12 +1,12 @@
 //! Misbehaving upstreams. The text of the request's message selects the behavior.
 
-use super::Expect::{BrokenStream, Openai, Passed, Served};
-use super::cases::Wire;
+use super::Expect::{BrokenStream, Openai, PassedThrough, Served};
+use super::cases::RequestFactory;
 use super::{Case, case};
 use support::{Reply, ReplyAction, Script};
 
 /// Returns the response that each bad-input case would get if it reached the upstream.
-fn fine() -> Reply {
+fn valid_reply() -> Reply {
     Reply::tokens(2)
 }
 
@@ -18,7 +18,7 @@ fn head(lines: &str, body: &str) -> Reply {
     raw(&format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n{lines}\r\n{body}"))
 }
 
-fn misdeeds() -> Vec<(&'static str, Reply)> {
+fn bad_replies() -> Vec<(&'static str, Reply)> {
     let many: String = (0..300).map(|i| format!("X-H{i}: 1\r\n")).collect();
     vec![
         ("hang", Reply::hang()),
@@ -62,11 +62,11 @@ fn misdeeds() -> Vec<(&'static str, Reply)> {
 
 /// Returns the upstream's script, which defines the response to each `bad: NAME` message and a default response.
 pub(crate) fn script() -> Script {
-    let start = Script::from(fine());
-    misdeeds().into_iter().fold(start, |script, (name, reply)| script.on_body(&format!("bad: {name}\""), reply))
+    let start = Script::from(valid_reply());
+    bad_replies().into_iter().fold(start, |script, (name, reply)| script.on_body(&format!("bad: {name}\""), reply))
 }
 
-pub(crate) fn cases(factory: &Wire) -> Vec<Case> {
+pub(crate) fn cases(factory: &RequestFactory) -> Vec<Case> {
     let body = |does: &str, stream: bool| {
         format!(
             r#"{{"model":"m","max_tokens":20,"stream":{stream},"messages":[{{"role":"user","content":"bad: {does}"}}]}}"#
@@ -95,15 +95,15 @@ pub(crate) fn cases(factory: &Wire) -> Vec<Case> {
         plain("an upstream with half a head", "half a head", broken()),
         plain("an upstream that answers too much", "too much", broken()),
         plain("an upstream that points elsewhere", "elsewhere", broken()),
-        plain("an upstream of 500", "five hundred", Passed(500, &[("content-type", "application/json")])),
-        plain("an upstream of 503", "unavailable", Passed(503, &[("retry-after", "7")])),
+        plain("an upstream of 500", "five hundred", PassedThrough(500, &[("content-type", "application/json")])),
+        plain("an upstream of 503", "unavailable", PassedThrough(503, &[("retry-after", "7")])),
         // A request with a longer timeout would wait instead of being rejected.
         case(
             "an upstream of 429",
             factory.post_with(&["X-Tokligence-Timeout-Ms: 500"], body("too many", false).as_bytes()),
-            Passed(429, &[("retry-after", "1")]),
+            PassedThrough(429, &[("retry-after", "1")]),
         ),
-        plain("an upstream of text", "teapot", Passed(418, &[("content-type", "application/json")])),
+        plain("an upstream of text", "teapot", PassedThrough(418, &[("content-type", "application/json")])),
         stream("a stream that hangs", "hang", late()),
         stream("a stream that stops in the middle", "stop in the middle", BrokenStream("upstream_timeout")),
         stream("a stream of garbage", "garbage", broken()),
@@ -113,7 +113,7 @@ pub(crate) fn cases(factory: &Wire) -> Vec<Case> {
         stream("a stream with an event that is too large", "too much", BrokenStream("upstream_broken")),
         stream("a stream with an error inside", "error inside", BrokenStream("server_error")),
         stream("a stream that gets a page", "page", broken()),
-        stream("a stream of 503", "unavailable", Passed(503, &[("retry-after", "7")])),
+        stream("a stream of 503", "unavailable", PassedThrough(503, &[("retry-after", "7")])),
         plain("an upstream that is fine", "no", Served),
     ]
 }

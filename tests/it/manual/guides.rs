@@ -1,8 +1,8 @@
 //! Runs the `sh` code blocks of the main guides against a dev node. Blocks that cannot run here are marked `bash`.
 
 use super::{parse, root};
-use crate::command::{GATEWAY, said};
-use crate::rig::{GATEWAYD, PATIENCE};
+use crate::command::{GATEWAY, output_text};
+use crate::rig::{GATEWAYD, TEST_TIMEOUT};
 use pulldown_cmark::{CodeBlockKind, Event, Tag, TagEnd};
 use std::path::Path;
 use std::process::Stdio;
@@ -39,7 +39,7 @@ fn shell_blocks(page: &str) -> String {
     script
 }
 
-async fn follow(guide: &str) -> Result<(), String> {
+async fn run_guide(guide: &str) -> Result<(), String> {
     let folder = tempfile::tempdir().unwrap();
     let provider = Upstream::start().await;
     let node = GatewayBuilder::dev(GATEWAYD).data_dir(folder.path().join("data/dev"));
@@ -57,15 +57,15 @@ async fn follow(guide: &str) -> Result<(), String> {
     shell.args(["-exc", &format!("{curl}\n{script}")]).current_dir(folder.path()).stdin(Stdio::null());
     shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).env("HOME", folder.path());
     shell.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("OPENAI_API_KEY", "provider-key");
-    let output = tokio::time::timeout(4 * PATIENCE, shell.kill_on_drop(true).output()).await.unwrap().unwrap();
-    if output.status.success() { Ok(()) } else { Err(format!("{guide} failed:\n{}", said(&output))) }
+    let output = tokio::time::timeout(4 * TEST_TIMEOUT, shell.kill_on_drop(true).output()).await.unwrap().unwrap();
+    if output.status.success() { Ok(()) } else { Err(format!("{guide} failed:\n{}", output_text(&output))) }
 }
 
 #[tokio::test]
 async fn the_commands_in_the_guides_succeed() {
     let mut problems = Vec::new();
     for guide in GUIDES {
-        problems.extend(follow(guide).await.err());
+        problems.extend(run_guide(guide).await.err());
     }
     super::assert_none(&problems);
 }

@@ -1,7 +1,7 @@
 //! Generates the reference pages for the configuration and the metrics. `make docs-reference` rewrites them.
 
 use super::{assert_none, root};
-use crate::rig::{app, sized, until};
+use crate::rig::{app, sized_body, wait_until};
 use crate::tidy::{files, is_test};
 use regex::Regex;
 use reqwest::Method;
@@ -155,9 +155,9 @@ async fn the_metrics_reference_is_current() {
     let replicas = toml::Value::try_from(serde_json::json!({ "find": "dns", "slots": 1 })).unwrap();
     let app = app().pool("m", |pool| pool.rps(10)).pool("own", |pool| pool.set("replicas", replicas));
     let app = app.start().await.unwrap();
-    assert_eq!(app.client.chat(&sized("m", "hello", 40)).await.unwrap().status, 200);
+    assert_eq!(app.client.chat(&sized_body("m", "hello", 40)).await.unwrap().status, 200);
     let scrape = async || app.client.request(Method::GET, "/metrics").send().await.unwrap().text().await.unwrap();
-    until(async || scrape().await.contains("\ntokligence_replica_usage{")).await;
+    wait_until(async || scrape().await.contains("\ntokligence_replica_usage{")).await;
     let mut metrics = declared_metrics();
     refine(&mut metrics, &scrape().await);
 

@@ -2,8 +2,8 @@
 //!
 //! `make replicas` fetches both and sets `LLAMA_SERVER` and `LLAMA_MODEL`.
 
-use super::{ready, shown, table};
-use crate::rig::{GATEWAYD, begin, replies, report};
+use super::{table, wait_for_model, wait_for_ready};
+use crate::rig::{GATEWAYD, join_replies, report, spawn_chat};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -35,7 +35,7 @@ async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("scheduling.queue_timeout_ms", 120_000);
     let cluster = cluster.set("provider.local.m.replicas", table(&json!({"find": "list", "addresses": addresses})));
     let mut cluster = cluster.start().await.unwrap();
-    let found = ready(&cluster.clients[0], 2).await;
+    let found = wait_for_ready(&cluster.clients[0], 2).await;
     assert_eq!([&found["replicas"][0]["slots"], &found["replicas"][0]["kv_tokens"]], [2, 8_192]);
 
     // Run four conversations, with each turn on a different node. The leader is killed partway through.
@@ -71,7 +71,7 @@ async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
 
     // Send six times as many requests as fit. The engines' own metrics must never show a queued request.
     let burst: Vec<_> =
-        (0..24).map(|number| begin(&clients[number % 2], chat_body("m", &number.to_string(), 600), &[])).collect();
+        (0..24).map(|number| spawn_chat(&clients[number % 2], chat_body("m", &number.to_string(), 600), &[])).collect();
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let mut peaks = [0.0_f64; 2];
     while burst.iter().any(|request| !request.is_finished()) {
@@ -85,16 +85,16 @@ async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    assert!(replies(burst).await.iter().all(|reply| reply.status == 200));
+    assert!(join_replies(burst).await.iter().all(|reply| reply.status == 200));
     assert_eq!(peaks, [2.0, 0.0]);
 
     // When one engine crashes, only the operator notices.
     engines[0].kill().await.unwrap();
     let after = (0..12)
-        .map(|number| begin(&clients[number % 2], chat_body("m", &format!("after {number}"), 16), &[]))
+        .map(|number| spawn_chat(&clients[number % 2], chat_body("m", &format!("after {number}"), 16), &[]))
         .collect();
-    assert!(replies(after).await.iter().all(|reply| reply.status == 200));
-    shown(&clients[0], |model| model["ready"] == 1).await;
+    assert!(join_replies(after).await.iter().all(|reply| reply.status == 200));
+    wait_for_model(&clients[0], |model| model["ready"] == 1).await;
     engines[0] = start(&addresses[0]);
-    ready(&clients[0], 2).await;
+    wait_for_ready(&clients[0], 2).await;
 }

@@ -19,21 +19,21 @@ pub(super) struct Engine {
 }
 
 pub(super) struct EngineState {
-    pub(super) is_well: AtomicBool,
+    pub(super) is_healthy: AtomicBool,
     /// Whether the engine fails every request while still passing its health checks.
     pub(super) fails: AtomicBool,
     /// The permits to respond. Each response consumes one permit.
-    pub(super) answers: Semaphore,
+    pub(super) response_permits: Semaphore,
     /// The last message of each request, in order of arrival.
-    pub(super) asked: Mutex<Vec<String>>,
+    pub(super) prompts: Mutex<Vec<String>>,
     pub(super) running: AtomicU64,
-    pub(super) most_running: AtomicU64,
+    pub(super) max_running: AtomicU64,
 }
 
 /// A guard that counts a request as running until it gets a response or its connection closes.
-struct Running(Arc<EngineState>);
+struct RunningGuard(Arc<EngineState>);
 
-impl Drop for Running {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.0.running.fetch_sub(1, Ordering::SeqCst);
     }
@@ -44,12 +44,12 @@ impl Engine {
     pub(super) async fn start() -> Self {
         let (fails, prompts, running, max_running) = Default::default();
         let shared = Arc::new(EngineState {
-            is_well: true.into(),
+            is_healthy: true.into(),
             fails,
-            answers: Semaphore::new(0),
-            asked: prompts,
+            response_permits: Semaphore::new(0),
+            prompts,
             running,
-            most_running: max_running,
+            max_running,
         });
         let routes = Router::new()
             .route("/health", get(health))
@@ -60,12 +60,12 @@ impl Engine {
     }
 
     /// Makes the engine respond immediately from now on.
-    pub(super) fn open(&self) {
-        self.shared.answers.add_permits(1_000_000);
+    pub(super) fn release_all(&self) {
+        self.shared.response_permits.add_permits(1_000_000);
     }
 
-    pub(super) fn asked(&self) -> Vec<String> {
-        self.shared.asked.lock().unwrap().clone()
+    pub(super) fn prompts(&self) -> Vec<String> {
+        self.shared.prompts.lock().unwrap().clone()
     }
 
     pub(super) fn running(&self) -> u64 {
@@ -85,7 +85,7 @@ async fn serve(routes: Router) -> (String, JoinHandle<()>) {
 }
 
 async fn health(State(shared): State<Arc<EngineState>>) -> StatusCode {
-    if shared.is_well.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+    if shared.is_healthy.load(Ordering::SeqCst) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
 async fn metrics(State(shared): State<Arc<EngineState>>) -> String {
@@ -97,13 +97,13 @@ async fn metrics(State(shared): State<Arc<EngineState>>) -> String {
 
 async fn chat(State(shared): State<Arc<EngineState>>, Json(body): Json<Value>) -> Response {
     let last = &body["messages"].as_array().unwrap().last().unwrap()["content"];
-    shared.asked.lock().unwrap().push(last.as_str().unwrap().to_owned());
+    shared.prompts.lock().unwrap().push(last.as_str().unwrap().to_owned());
     if shared.fails.load(Ordering::SeqCst) {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     }
-    shared.most_running.fetch_max(shared.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-    let _running = Running(shared.clone());
-    shared.answers.acquire().await.unwrap().forget();
+    shared.max_running.fetch_max(shared.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+    let _running = RunningGuard(shared.clone());
+    shared.response_permits.acquire().await.unwrap().forget();
     let message = json!({"role": "assistant", "content": "word"});
     let usage = json!({"prompt_tokens": 5, "completion_tokens": 1});
     if body["stream"] == true {

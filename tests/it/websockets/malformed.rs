@@ -1,7 +1,7 @@
 //! A WebSocket event that is malformed or over a limit gets an error event. The provider does not receive it, and the session continues.
 
 use super::{Socket, voice};
-use crate::rig::idle;
+use crate::rig::wait_until_idle;
 use futures_util::SinkExt;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::Message;
@@ -10,7 +10,7 @@ use tokio_tungstenite::tungstenite::Message;
 async fn malformed_and_oversized_events_get_an_error_and_are_not_forwarded() {
     let (app, received) = voice::start().await;
     let mut socket = Socket::open(&app.client, "/v1/realtime?model=voice").await.unwrap();
-    socket.until("session.created").await;
+    socket.wait_for("session.created").await;
     let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
     let many = format!("[{}0]", "0,".repeat(100_000));
     for (value, problem) in [
@@ -33,10 +33,10 @@ async fn malformed_and_oversized_events_get_an_error_and_are_not_forwarded() {
 
     let tool = json!({"type": "function", "name": "f", "parameters": {"type": "object", "properties": {"a": {}}}});
     socket.send(json!({"type": "response.create", "response": {"tools": vec![tool; 500]}})).await;
-    assert_eq!(socket.until("response.done").await["type"], "response.done");
+    assert_eq!(socket.wait_for("response.done").await["type"], "response.done");
     let types: Vec<_> = received.lock().unwrap().iter().map(|event| event["type"].clone()).collect();
     assert_eq!(types, ["session.update", "response.create"], "the first is the gateway's own");
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 
     let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
     socket

@@ -1,8 +1,8 @@
 //! Tests voice conversations against a fake provider that follows the events of OpenAI's SDK.
 
 use super::Socket;
-use crate::rig::{app, client_with, idle, usage_rows};
-use crate::user_management::done;
+use crate::rig::{app, client_with, usage_rows, wait_until_idle};
+use crate::user_management::run_line_json;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -11,10 +11,10 @@ use support::TestApp;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::Message;
 
-type Got = Arc<Mutex<Vec<Value>>>;
+type ReceivedEvents = Arc<Mutex<Vec<Value>>>;
 
 /// Returns one second of audio.
-fn second() -> String {
+fn one_second_of_audio() -> String {
     "A".repeat(64_000)
 }
 
@@ -22,7 +22,7 @@ fn second() -> String {
 ///
 /// Each response has 30 input tokens, 10 of them audio, and 1,000 output tokens, or fewer if its output limit is lower.
 /// A response with the instructions `endless` ignores its limit and continues until it is canceled.
-async fn converse(stream: TcpStream, got: Got) {
+async fn serve_realtime(stream: TcpStream, got: ReceivedEvents) {
     let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
     let turns = json!({"type": "server_vad", "threshold": 0.7, "create_response": true});
     let mut session = json!({"type": "realtime", "audio": {"input": {"turn_detection": turns}}});
@@ -64,7 +64,7 @@ async fn converse(stream: TcpStream, got: Got) {
             }
             "response.create" => {
                 id += 1;
-                let sound = json!({"type": "response.output_audio.delta", "response_id": format!("resp_{id}"), "delta": second()});
+                let sound = json!({"type": "response.output_audio.delta", "response_id": format!("resp_{id}"), "delta": one_second_of_audio()});
                 out.extend([created(id), sound.clone(), sound]);
                 if event["response"]["instructions"] != "endless" {
                     out.push(done(id, event["response"]["max_output_tokens"].as_u64().unwrap_or(u64::MAX).min(1_000)));
@@ -77,19 +77,19 @@ async fn converse(stream: TcpStream, got: Got) {
 }
 
 /// Starts a gateway on which a text token costs a millionth of a dollar, and an audio token ten times as much.
-pub(super) async fn start() -> (TestApp, Got) {
+pub(super) async fn start() -> (TestApp, ReceivedEvents) {
     start_opening_after(Duration::ZERO).await
 }
 
-async fn start_opening_after(delay: Duration) -> (TestApp, Got) {
+async fn start_opening_after(delay: Duration) -> (TestApp, ReceivedEvents) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let got = Got::default();
+    let got = ReceivedEvents::default();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
     let noted = got.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::time::sleep(delay).await;
-            tokio::spawn(converse(stream, noted.clone()));
+            tokio::spawn(serve_realtime(stream, noted.clone()));
         }
     });
     let gone = |pool: support::Pool| {
@@ -117,7 +117,7 @@ async fn costs(app: &TestApp, count: usize) -> Vec<Value> {
 #[tokio::test]
 async fn each_response_and_transcription_is_charged_as_the_provider_reports() {
     let (app, got) = start().await;
-    done(&app, &["firewall", "set", "email", "redact"]).await;
+    run_line_json(&app, &["firewall", "set", "email", "redact"]).await;
     assert_eq!(Socket::open(&app.client, "/v1/realtime?model=nobody").await.err(), Some(404));
     let mut socket = Socket::open(&app.client, "/v1/realtime?model=gone").await.unwrap();
     assert_eq!(socket.next().await["type"], "session.created");
@@ -128,21 +128,21 @@ async fn each_response_and_transcription_is_charged_as_the_provider_reports() {
         set,
         json!({"transcription": {"model": "whisper"}, "turn_detection": {"type": "server_vad", "threshold": 0.7, "create_response": true}})
     );
-    socket.send(json!({"type": "input_audio_buffer.append", "audio": second()})).await;
-    assert_eq!(socket.until("response.output_audio.delta").await["delta"], second());
-    socket.until("response.done").await;
+    socket.send(json!({"type": "input_audio_buffer.append", "audio": one_second_of_audio()})).await;
+    assert_eq!(socket.wait_for("response.output_audio.delta").await["delta"], one_second_of_audio());
+    socket.wait_for("response.done").await;
     socket.send(json!({"type": "speak_unasked"})).await;
-    socket.until("response.done").await;
+    socket.wait_for("response.done").await;
     // The provider sends two seconds of audio, or 40 tokens, which exceeds the limit, so the response is canceled.
     socket
         .send(json!({"type": "response.create", "response": {"instructions": "endless", "max_output_tokens": 30}}))
         .await;
-    assert_eq!(socket.until("response.done").await["type"], "response.done");
+    assert_eq!(socket.wait_for("response.done").await["type"], "response.done");
     let expected = [("voice", 0), ("whisper", 200_000), ("voice", 10_120_000), ("voice", 190_000), ("voice", 520_000)];
     assert_eq!(costs(&app, 5).await, expected.map(|(model, cost)| json!([model, cost, null])));
     let got = json!(*got.lock().unwrap()).to_string();
     assert!(got.contains("I am ") && !got.contains("ann@"));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -150,9 +150,9 @@ async fn a_socket_may_take_longer_to_open_than_an_admission_is_valid() {
     let (app, _) = start_opening_after(crate::distant_providers::FAR).await;
     let mut socket = Socket::open(&app.client, "/v1/realtime?model=voice").await.unwrap();
     socket.send(json!({"type": "response.create"})).await;
-    assert_eq!(socket.until("response.done").await["type"], "response.done");
+    assert_eq!(socket.wait_for("response.done").await["type"], "response.done");
     assert_eq!(costs(&app, 2).await, [0, 10_120_000].map(|cost| json!(["voice", cost, null])));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn the_last_response_is_capped_to_the_budget_and_the_conversation_ends() {
     let mut responses = 0;
     let rejection = loop {
         socket.send(json!({"type": "response.create", "event_id": "mine"})).await;
-        match socket.until("response.done").await {
+        match socket.wait_for("response.done").await {
             event if event["type"] == "response.done" => responses += 1,
             rejection => break rejection,
         }
@@ -185,12 +185,12 @@ async fn revoking_a_key_stops_the_running_response_and_charges_its_usage() {
     let client = client_with(&app, json!({"name": "caller"})).await;
     let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();
     socket.send(json!({"type": "response.create", "response": {"instructions": "endless"}})).await;
-    socket.until("response.output_audio.delta").await;
-    done(&app, &["key", "revoke", "caller"]).await;
-    assert_eq!(socket.until("error").await["error"]["code"], "invalid_api_key");
+    socket.wait_for("response.output_audio.delta").await;
+    run_line_json(&app, &["key", "revoke", "caller"]).await;
+    assert_eq!(socket.wait_for("error").await["error"]["code"], "invalid_api_key");
     assert_eq!(socket.next().await["code"], 1008);
     assert_eq!(got.lock().unwrap().last().unwrap()["type"], "response.cancel");
     assert_eq!(costs(&app, 2).await[1], json!(["voice", 520_000, null]));
     assert_eq!(Socket::open(&client, "/v1/realtime?model=voice").await.err(), Some(401));
-    idle(&app.client).await;
+    wait_until_idle(&app.client).await;
 }

@@ -2,7 +2,7 @@
 
 use super::Socket;
 use crate::rig::{app, client_with};
-use crate::user_management::done;
+use crate::user_management::run_line_json;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use support::GatewayClient;
@@ -45,7 +45,7 @@ async fn open(client: &GatewayClient) -> Socket {
 async fn transcribe_with(socket: &mut Socket, model: &str) -> Value {
     let session = json!({"model": "other", "audio": {"input": {"transcription": {"model": model}}}});
     socket.send(json!({"type": "session.update", "session": session})).await;
-    socket.until("session.updated").await
+    socket.wait_for("session.updated").await
 }
 
 /// Commits a recording. Returns the joined deltas and the last event.
@@ -74,7 +74,7 @@ async fn a_realtime_session_follows_the_policy_of_its_models_and_its_team() {
     });
     let app = app().pool("voice", |pool| pool.set("base_url", url).set("region", "us")).pool("whisper", |pool| pool);
     let app = app.start().await.unwrap();
-    done(&app, &["team", "create", "--name", "legal"]).await;
+    run_line_json(&app, &["team", "create", "--name", "legal"]).await;
     let client = client_with(&app, json!({"name": "desk", "team": "legal", "models": ["voice", "whisper"]})).await;
 
     let mut socket = open(&client).await;
@@ -82,13 +82,13 @@ async fn a_realtime_session_follows_the_policy_of_its_models_and_its_team() {
     assert_eq!(transcribe_with(&mut socket, "whisper").await["session"]["model"], "voice");
     assert_eq!(speak(&mut socket).await.0, TRANSCRIPT);
 
-    done(&app, &["firewall", "set", "email", "redact", "--model", "whisper"]).await;
+    run_line_json(&app, &["firewall", "set", "email", "redact", "--model", "whisper"]).await;
     transcribe_with(&mut socket, "whisper").await;
     let (deltas, retrieved) = speak(&mut socket).await;
     assert!(deltas.starts_with("write to <EMAIL_"), "{deltas}");
     assert_eq!(retrieved["item"]["content"][0], json!({"type": "input_audio", "audio": "AAAA", "transcript": deltas}));
 
-    done(&app, &["firewall", "set", "email", "enforce", "--model", "whisper", "--unreadable", "pass"]).await;
+    run_line_json(&app, &["firewall", "set", "email", "enforce", "--model", "whisper", "--unreadable", "pass"]).await;
     transcribe_with(&mut socket, "whisper").await;
     let (deltas, error) = speak(&mut socket).await;
     assert!(!deltas.contains("ann"), "{deltas}");
@@ -96,7 +96,7 @@ async fn a_realtime_session_follows_the_policy_of_its_models_and_its_team() {
     assert_eq!(socket.next().await["code"], 1008);
 
     let mut socket = open(&client).await;
-    done(&app, &["team", "update", "legal", "--regions", "eu"]).await;
-    assert_eq!(socket.until("error").await["error"]["code"], "region_not_allowed");
+    run_line_json(&app, &["team", "update", "legal", "--regions", "eu"]).await;
+    assert_eq!(socket.wait_for("error").await["error"]["code"], "region_not_allowed");
     assert_eq!(socket.next().await["code"], 1008);
 }

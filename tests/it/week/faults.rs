@@ -1,63 +1,65 @@
 //! Defines the faults: how each is injected, how it must be diagnosed, and how it is fixed.
 
-use super::site::{Site, well};
+use super::site::{Site, healthy_script};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use support::{GatewayClient, Reply, Script};
 
-type Work = for<'a> fn(&'a mut Site) -> BoxFuture<'a, ()>;
+type SiteAction = for<'a> fn(&'a mut Site) -> BoxFuture<'a, ()>;
 
 pub(super) struct Fault {
     pub(super) name: &'static str,
-    pub(super) strike: Work,
+    pub(super) inject: SiteAction,
     /// The kind of finding that must be reported, and text that the finding must contain.
-    pub(super) named: (&'static str, &'static str),
+    pub(super) expected_finding: (&'static str, &'static str),
     /// Other kinds of findings that may correctly be reported at the same time.
-    pub(super) also: &'static [&'static str],
+    pub(super) allowed_findings: &'static [&'static str],
     pub(super) fix: Remedy,
     /// The number of requests that may fail despite retries.
-    pub(super) may_fail: u64,
+    pub(super) failures_max: u64,
     pub(super) is_quick: bool,
 }
 
 pub(super) enum Remedy {
-    By(Work),
+    Action(SiteAction),
     /// Runs the first command that the finding suggests, with these values for its uppercase placeholders.
-    Typed(&'static [(&'static str, &'static str)]),
+    SuggestedCommand(&'static [(&'static str, &'static str)]),
 }
 
 /// The default values for the fields that a fault does not specify.
-const PLAIN: Fault = Fault {
+const DEFAULT_FAULT: Fault = Fault {
     name: "",
-    strike: |_| Box::pin(async {}),
-    named: ("", ""),
-    also: &[],
-    fix: Remedy::Typed(&[]),
-    may_fail: 0,
+    inject: |_| Box::pin(async {}),
+    expected_finding: ("", ""),
+    allowed_findings: &[],
+    fix: Remedy::SuggestedCommand(&[]),
+    failures_max: 0,
     is_quick: false,
 };
 
 /// The findings for an unavailable node: one from the other nodes, and one from the client that queries it.
-const GONE: &[&str] = &["node_down", "node_unreachable"];
+const NODE_DOWN_FINDINGS: &[&str] = &["node_down", "node_unreachable"];
 
-fn provider(site: &mut Site, reply: Reply) {
-    site.cluster.upstream.set(Script { otherwise: well().otherwise, ..Script::default().on_model("sick", reply) });
+fn break_provider(site: &mut Site, reply: Reply) {
+    site.cluster
+        .upstream
+        .set(Script { otherwise: healthy_script().otherwise, ..Script::default().on_model("sick", reply) });
     let client = site.client.clone();
-    site.ask_for(&client, "sick", 3);
+    site.start_load(&client, "sick", 3);
 }
 
-fn provider_is_well(site: &mut Site) -> BoxFuture<'_, ()> {
+fn restore_provider(site: &mut Site) -> BoxFuture<'_, ()> {
     // The clients keep sending requests, which is how the recovery is detected.
-    Box::pin(async { site.cluster.upstream.set(well()) })
+    Box::pin(async { site.cluster.upstream.set(healthy_script()) })
 }
 
 async fn kill(site: &mut Site, node: usize) {
-    site.struck = node;
+    site.affected_node = node;
     site.cluster.nodes[node - 1].kill9().await.unwrap();
 }
 
-fn start_again(site: &mut Site) -> BoxFuture<'_, ()> {
-    Box::pin(async { site.restart(site.struck).await })
+fn restart_affected_node(site: &mut Site) -> BoxFuture<'_, ()> {
+    Box::pin(async { site.restart(site.affected_node).await })
 }
 
 async fn with_key(site: &Site, fields: serde_json::Value) -> GatewayClient {
@@ -68,42 +70,42 @@ async fn with_key(site: &Site, fields: serde_json::Value) -> GatewayClient {
 pub(super) const FAULTS: &[Fault] = &[
     Fault {
         name: "a follower dies",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let leader = site.cluster.leader().await.unwrap();
                 kill(site, leader % 3 + 1).await;
             })
         },
-        named: ("node_down", "does not respond"),
-        also: GONE,
-        fix: Remedy::By(start_again),
+        expected_finding: ("node_down", "does not respond"),
+        allowed_findings: NODE_DOWN_FINDINGS,
+        fix: Remedy::Action(restart_affected_node),
         is_quick: true,
-        ..PLAIN
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "the leader dies",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let leader = site.cluster.leader().await.unwrap();
                 kill(site, leader).await;
             })
         },
-        named: ("node_down", "does not respond"),
-        also: GONE,
-        fix: Remedy::By(start_again),
-        ..PLAIN
+        expected_finding: ("node_down", "does not respond"),
+        allowed_findings: NODE_DOWN_FINDINGS,
+        fix: Remedy::Action(restart_affected_node),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "two of three nodes die",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 kill(site, 1).await;
                 kill(site, 2).await;
             })
         },
-        named: ("not_ready", "Node 3 is not ready"),
-        also: &["peers_unreachable", "node_down", "node_unreachable", "no_majority"],
-        fix: Remedy::By(|site| {
+        expected_finding: ("not_ready", "Node 3 is not ready"),
+        allowed_findings: &["peers_unreachable", "node_down", "node_unreachable", "no_majority"],
+        fix: Remedy::Action(|site| {
             Box::pin(async {
                 // Restart both nodes concurrently, because each waits for the other before it becomes ready.
                 let (first, rest) = site.cluster.nodes.split_at_mut(1);
@@ -115,189 +117,189 @@ pub(super) const FAULTS: &[Fault] = &[
                 }
             })
         }),
-        may_fail: u64::MAX,
-        ..PLAIN
+        failures_max: u64::MAX,
+        ..DEFAULT_FAULT
     },
     Fault {
-        name: "a node stands still for 15 s",
-        strike: |site| {
+        name: "a node stalls for 15 s",
+        inject: |site| {
             Box::pin(async {
-                site.struck = site.cluster.leader().await.unwrap() % 3 + 1;
-                site.cluster.nodes[site.struck - 1].pause().unwrap();
+                site.affected_node = site.cluster.leader().await.unwrap() % 3 + 1;
+                site.cluster.nodes[site.affected_node - 1].pause().unwrap();
                 // This is the duration of the stall.
                 tokio::time::sleep(Duration::from_secs(15)).await;
-                site.cluster.nodes[site.struck - 1].resume().unwrap();
+                site.cluster.nodes[site.affected_node - 1].resume().unwrap();
             })
         },
-        named: ("stood_still", "stalled for"),
-        also: GONE,
-        fix: Remedy::By(|_| Box::pin(async {})),
+        expected_finding: ("stood_still", "stalled for"),
+        allowed_findings: NODE_DOWN_FINDINGS,
+        fix: Remedy::Action(|_| Box::pin(async {})),
         // Requests that the paused node had already started may fail.
-        may_fail: 10,
-        ..PLAIN
+        failures_max: 10,
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a node is cut off from the others",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
-                site.struck = site.cluster.leader().await.unwrap() % 3 + 1;
-                site.cluster.isolate(site.struck, true);
+                site.affected_node = site.cluster.leader().await.unwrap() % 3 + 1;
+                site.cluster.isolate(site.affected_node, true);
             })
         },
-        named: ("node_cut_off", "is running"),
-        also: &["peers_unreachable", "not_ready", "no_majority"],
-        fix: Remedy::By(|site| Box::pin(async { site.cluster.isolate(site.struck, false) })),
-        ..PLAIN
+        expected_finding: ("node_cut_off", "is running"),
+        allowed_findings: &["peers_unreachable", "not_ready", "no_majority"],
+        fix: Remedy::Action(|site| Box::pin(async { site.cluster.isolate(site.affected_node, false) })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "PostgreSQL dies",
-        strike: |site| Box::pin(async { site.postgres.kill().unwrap() }),
-        named: ("database_down", "Start the database"),
-        fix: Remedy::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
+        inject: |site| Box::pin(async { site.postgres.kill().unwrap() }),
+        expected_finding: ("database_down", "Start the database"),
+        fix: Remedy::Action(|site| Box::pin(async { site.postgres.restart().unwrap() })),
         is_quick: true,
-        ..PLAIN
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "PostgreSQL hangs",
-        strike: |site| Box::pin(async { site.postgres.pause().unwrap() }),
-        named: ("database_down", "is not responding"),
-        fix: Remedy::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
-        ..PLAIN
+        inject: |site| Box::pin(async { site.postgres.pause().unwrap() }),
+        expected_finding: ("database_down", "is not responding"),
+        fix: Remedy::Action(|site| Box::pin(async { site.postgres.resume().unwrap() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "Redis dies",
-        strike: |site| Box::pin(async { site.redis.kill().unwrap() }),
-        named: ("redis_down", "Start Redis"),
-        fix: Remedy::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
-        ..PLAIN
+        inject: |site| Box::pin(async { site.redis.kill().unwrap() }),
+        expected_finding: ("redis_down", "Start Redis"),
+        fix: Remedy::Action(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "Redis is full",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 site.redis.fill().unwrap();
                 // The fault is detected when the next key is written to Redis.
                 for name in ["one more", "and another"] {
                     let client = with_key(site, serde_json::json!({ "name": name })).await;
-                    let _ = client.chat(&crate::rig::sized("m", "x", 40)).await;
+                    let _ = client.chat(&crate::rig::sized_body("m", "x", 40)).await;
                 }
             })
         },
-        named: ("redis_down", "maxmemory"),
-        fix: Remedy::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
-        ..PLAIN
+        expected_finding: ("redis_down", "maxmemory"),
+        fix: Remedy::Action(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a provider answers 503",
-        strike: |site| Box::pin(async { provider(site, Reply::status(503)) }),
-        named: ("provider_down", "HTTP status 503"),
-        fix: Remedy::By(provider_is_well),
+        inject: |site| Box::pin(async { break_provider(site, Reply::status(503)) }),
+        expected_finding: ("provider_down", "HTTP status 503"),
+        fix: Remedy::Action(restore_provider),
         is_quick: true,
-        ..PLAIN
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a provider refuses the gateway's key",
-        strike: |site| Box::pin(async { provider(site, Reply::status(401)) }),
-        named: ("provider_down", "gateway model target key set sick"),
-        fix: Remedy::By(provider_is_well),
-        ..PLAIN
+        inject: |site| Box::pin(async { break_provider(site, Reply::status(401)) }),
+        expected_finding: ("provider_down", "gateway model target key set sick"),
+        fix: Remedy::Action(restore_provider),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a provider takes requests and answers none",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let client = site.client.clone();
-                site.ask_for(&client, "sick", 6);
+                site.start_load(&client, "sick", 6);
                 // Run healthy traffic before the fault.
                 tokio::time::sleep(Duration::from_secs(2)).await;
-                provider(site, Reply::hang());
+                break_provider(site, Reply::hang());
             })
         },
-        named: ("provider_silent", "\"sick\" accepts requests but has not responded"),
-        fix: Remedy::By(provider_is_well),
-        ..PLAIN
+        expected_finding: ("provider_silent", "\"sick\" accepts requests but has not responded"),
+        fix: Remedy::Action(restore_provider),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a provider is slow",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let client = site.client.clone();
-                site.ask_for(&client, "sick", 10);
+                site.start_load(&client, "sick", 10);
                 // Establish a latency baseline before the fault.
                 tokio::time::sleep(Duration::from_secs(10)).await;
-                provider(site, Reply::tokens(5).head_delay(Duration::from_secs(4)));
+                break_provider(site, Reply::tokens(5).head_delay(Duration::from_secs(4)));
             })
         },
-        named: ("provider_slow", "\"sick\" takes"),
-        fix: Remedy::By(provider_is_well),
-        ..PLAIN
+        expected_finding: ("provider_slow", "\"sick\" takes"),
+        fix: Remedy::Action(restore_provider),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "an operator opened a circuit, and forgot",
-        strike: |site| Box::pin(async { site.gateway(&["circuit", "open", "sick"].map(str::to_owned)).await.unwrap() }),
-        named: ("provider_down", "an operator opened its circuit breaker"),
+        inject: |site| Box::pin(async { site.gateway(&["circuit", "open", "sick"].map(str::to_owned)).await.unwrap() }),
+        expected_finding: ("provider_down", "an operator opened its circuit breaker"),
         is_quick: true,
-        ..PLAIN
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a model is full",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let client = site.client.clone();
-                site.ask_for(&client, "slim", 12);
+                site.start_load(&client, "slim", 12);
             })
         },
-        named: (
+        expected_finding: (
             "capacity_full",
             "its request rate limit has been reached; Raise the limit with `gateway model limits update slim",
         ),
-        fix: Remedy::Typed(&[("N", "1000")]),
-        ..PLAIN
+        fix: Remedy::SuggestedCommand(&[("N", "1000")]),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a team is at its limit",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let make = ["team", "create", "--name", "core", "--rpm", "1"].map(str::to_owned);
                 site.gateway(&make).await.unwrap();
                 let client = with_key(site, serde_json::json!({ "name": "of core", "team": "core" })).await;
-                site.ask_for(&client, "m", 1);
+                site.start_load(&client, "m", 1);
             })
         },
-        named: ("limit_reached", "team:core has reached a rate limit"),
-        fix: Remedy::By(|site| Box::pin(async { site.stop_asking() })),
-        ..PLAIN
+        expected_finding: ("limit_reached", "team:core has reached a rate limit"),
+        fix: Remedy::Action(|site| Box::pin(async { site.stop_load() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a client asks for what it may not have, again and again",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
                 let client = with_key(site, serde_json::json!({ "name": "looping", "models": ["other"] })).await;
-                site.ask_for(&client, "m", 5);
+                site.start_load(&client, "m", 5);
             })
         },
-        named: ("client_loops", "key:looping keeps sending requests that are rejected"),
-        fix: Remedy::By(|site| Box::pin(async { site.stop_asking() })),
-        ..PLAIN
+        expected_finding: ("client_loops", "key:looping keeps sending requests that are rejected"),
+        fix: Remedy::Action(|site| Box::pin(async { site.stop_load() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a node's clock is an hour ahead",
-        strike: |site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::from_secs(3_600)).unwrap() }),
-        named: ("clock_off", "Node 3"),
-        fix: Remedy::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
-        ..PLAIN
+        inject: |site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::from_secs(3_600)).unwrap() }),
+        expected_finding: ("clock_off", "Node 3"),
+        fix: Remedy::Action(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
+        ..DEFAULT_FAULT
     },
     Fault {
         name: "a node's certificate has ended",
-        strike: |site| {
+        inject: |site| {
             Box::pin(async {
-                let authority = site.cluster.authority().unwrap();
+                let authority = site.cluster.ca().unwrap();
                 let dir = site.cluster.dir().join("tls2");
                 authority.write_expiring(&dir, 2, Duration::from_secs(8)).unwrap();
             })
         },
-        named: ("certificate_expired", "Node 2"),
-        also: &[
+        expected_finding: ("certificate_expired", "Node 2"),
+        allowed_findings: &[
             "certificate_expires_soon",
             "node_cut_off",
             "peers_unreachable",
@@ -305,13 +307,13 @@ pub(super) const FAULTS: &[Fault] = &[
             "no_majority",
             "node_refused",
         ],
-        fix: Remedy::By(|site| {
+        fix: Remedy::Action(|site| {
             Box::pin(async {
-                let authority = site.cluster.authority().unwrap();
+                let authority = site.cluster.ca().unwrap();
                 let dir = site.cluster.dir().join("tls2");
                 authority.write(&dir, 2).unwrap();
             })
         }),
-        ..PLAIN
+        ..DEFAULT_FAULT
     },
 ];

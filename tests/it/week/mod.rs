@@ -12,17 +12,17 @@ use site::{Finding, Site, command_in};
 use std::time::Duration;
 use support::clock;
 
-const NAMED_WITHIN: Duration = Duration::from_secs(120);
+const DIAGNOSED_WITHIN: Duration = Duration::from_secs(120);
 /// The time within which findings must clear after a fix. Findings about rejected requests cover the last minute.
-const OVER_WITHIN: Duration = Duration::from_secs(150);
+const CLEARED_WITHIN: Duration = Duration::from_secs(150);
 /// The time to keep watching for incorrect findings, which may appear only after a while.
-const WATCHED: Duration = Duration::from_secs(3);
+const WATCH_TIME: Duration = Duration::from_secs(3);
 
 /// The outcome of one fault.
 struct FaultOutcome {
-    said: String,
-    named_after: Duration,
-    over_after: Duration,
+    diagnosis: String,
+    diagnosed_after: Duration,
+    cleared_after: Duration,
     requests: (u64, u64),
 }
 
@@ -37,13 +37,14 @@ async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
         .iter()
         .filter(|fault| (is_whole || fault.is_quick) && only.split(',').any(|part| fault.name.contains(part)))
     {
-        match strike(&mut site, fault).await {
+        match run_fault(&mut site, fault).await {
             Ok(outcome) => {
                 let (all, failed) = outcome.requests;
-                let [diagnosed, cleared] = [outcome.named_after, outcome.over_after].map(|took| took.as_secs_f64());
+                let [diagnosed, cleared] =
+                    [outcome.diagnosed_after, outcome.cleared_after].map(|took| took.as_secs_f64());
                 report(&format!(
                     "| {} | {} | {diagnosed:.1} s | {cleared:.1} s | {all}, {failed} |",
-                    fault.name, outcome.said
+                    fault.name, outcome.diagnosis
                 ));
             }
             Err(reason) => {
@@ -55,29 +56,30 @@ async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
-async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> {
-    let before = site.calm().await?;
-    let is_new = |finding: &Finding| !before.iter().any(|known| known.is_of(finding));
-    let first = site.traffic.begun();
+async fn run_fault(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> {
+    let before = site.wait_until_healthy().await?;
+    let is_new = |finding: &Finding| !before.iter().any(|known| known.has_same_subject(finding));
+    let first = site.traffic.started();
     let started = clock::boot_us();
-    (fault.strike)(site).await;
-    let (kind, words) = fault.named;
+    (fault.inject)(site).await;
+    let (kind, words) = fault.expected_finding;
     let is_expected = |finding: &Finding| finding.kind == kind && finding.text().contains(words);
     let mut diagnosis = None;
     let mut last = Vec::new();
-    while diagnosis.is_none() && clock::elapsed_since(started) < NAMED_WITHIN {
+    while diagnosis.is_none() && clock::elapsed_since(started) < DIAGNOSED_WITHIN {
         last = site.doctor().await.into_iter().filter(is_new).collect();
         diagnosis = last.iter().find(|finding| is_expected(finding)).cloned();
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let diagnosed_after = clock::elapsed_since(started);
     let blamed = |found: &[Finding]| {
-        let is_unrelated = |finding: &&Finding| !is_expected(finding) && !fault.also.contains(&&*finding.kind);
+        let is_unrelated =
+            |finding: &&Finding| !is_expected(finding) && !fault.allowed_findings.contains(&&*finding.kind);
         found.iter().find(is_unrelated).map(|finding| format!("blames {}", finding.text()))
     };
     let mut outcome = diagnosis.clone().ok_or_else(|| format!("never reported {kind} {words}: {last:?}"));
     let watched = clock::boot_us();
-    while clock::elapsed_since(watched) < WATCHED && outcome.is_ok() {
+    while clock::elapsed_since(watched) < WATCH_TIME && outcome.is_ok() {
         let now: Vec<Finding> = site.doctor().await.into_iter().filter(is_new).collect();
         if let Some(reason) = blamed(&now) {
             outcome = Err(reason);
@@ -86,12 +88,12 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> 
     }
     let fixed_us = clock::boot_us();
     match (&fault.fix, &diagnosis) {
-        (Remedy::By(work), _) => work(site).await,
-        (Remedy::Typed(value), Some(finding)) => match command_in(&finding.next, value) {
+        (Remedy::Action(work), _) => work(site).await,
+        (Remedy::SuggestedCommand(value), Some(finding)) => match command_in(&finding.next, value) {
             Some(words) => site.gateway(&words).await?,
             None => return Err(format!("suggests no command: {}", finding.next)),
         },
-        (Remedy::Typed(_), None) => {}
+        (Remedy::SuggestedCommand(_), None) => {}
     }
     let outcome = outcome?;
     loop {
@@ -100,22 +102,17 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<FaultOutcome, String> 
         if left.is_empty() {
             break;
         }
-        if clock::elapsed_since(fixed_us) > OVER_WITHIN {
+        if clock::elapsed_since(fixed_us) > CLEARED_WITHIN {
             return Err(format!("persists after the fix: {left:?}"));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    site.stop_asking();
+    site.stop_load();
     let cleared_after = clock::elapsed_since(fixed_us);
-    let all = site.traffic.begun() - first;
+    let all = site.traffic.started() - first;
     let (failed, reason) = site.traffic.failed_since(first).await;
-    if failed > fault.may_fail {
+    if failed > fault.failures_max {
         return Err(format!("{failed} of {all} requests failed: {reason:?}"));
     }
-    Ok(FaultOutcome {
-        said: outcome.what,
-        named_after: diagnosed_after,
-        over_after: cleared_after,
-        requests: (all, failed),
-    })
+    Ok(FaultOutcome { diagnosis: outcome.what, diagnosed_after, cleared_after, requests: (all, failed) })
 }

@@ -1,8 +1,8 @@
 //! The deployment into which faults are injected: three nodes behind a load balancer, their stores, a provider, and
 //! clients that retry like the SDKs.
 
-use crate::command::{GATEWAY, said};
-use crate::rig::{GATEWAYD, sized, until};
+use crate::command::{GATEWAY, output_text};
+use crate::rig::{GATEWAYD, sized_body, wait_until};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::process::Output;
@@ -20,7 +20,7 @@ const RATE: u32 = 10;
 /// The number of attempts per request. The official SDKs retry twice, with a backoff that starts at half a second.
 const TRIES: u32 = 3;
 /// The shorter timeout of the clients that call a broken model.
-const GIVES_UP: Duration = Duration::from_secs(8);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A finding, as `gateway doctor --output json` reports it.
 #[derive(Clone, Debug, Deserialize)]
@@ -37,7 +37,7 @@ impl Finding {
         format!("{}: {}; {}", self.kind, self.what, self.next)
     }
 
-    pub(super) fn is_of(&self, other: &Self) -> bool {
+    pub(super) fn has_same_subject(&self, other: &Self) -> bool {
         self.kind == other.kind && self.about == other.about && (!self.about.is_empty() || self.what == other.what)
     }
 
@@ -57,9 +57,9 @@ pub(super) fn command_in(next: &str, values: &[(&str, &str)]) -> Option<Vec<Stri
 
 /// The clients of one model, and their results.
 pub(super) struct Traffic {
-    begun: Arc<AtomicU64>,
+    started: Arc<AtomicU64>,
     /// The outcome of each completed request, by request number.
-    ended: Arc<Mutex<BTreeMap<u64, Result<(), String>>>>,
+    outcomes: Arc<Mutex<BTreeMap<u64, Result<(), String>>>>,
     task: JoinHandle<()>,
 }
 
@@ -77,35 +77,35 @@ impl Traffic {
                 let outcomes = outcomes.clone();
                 let number = count.fetch_add(1, Ordering::Relaxed);
                 tokio::spawn(async move {
-                    let outcome = asked(&client).await;
+                    let outcome = chat_with_retries(&client).await;
                     outcomes.lock().unwrap().insert(number, outcome);
                 });
             }
         });
-        Self { begun, ended, task }
+        Self { started: begun, outcomes: ended, task }
     }
 
     /// Returns the number of requests that have started.
-    pub(super) fn begun(&self) -> u64 {
-        self.begun.load(Ordering::Relaxed)
+    pub(super) fn started(&self) -> u64 {
+        self.started.load(Ordering::Relaxed)
     }
 
     /// Waits for all requests from number `first` that have started so far to complete. Returns how many failed despite
     /// retries, and the last error.
     pub(super) async fn failed_since(&self, first: u64) -> (u64, Option<String>) {
-        let next = self.begun();
-        until_long(async || self.ended.lock().unwrap().range(first..next).count() as u64 == next - first).await;
-        let ended = self.ended.lock().unwrap();
+        let next = self.started();
+        wait_until_long(async || self.outcomes.lock().unwrap().range(first..next).count() as u64 == next - first).await;
+        let ended = self.outcomes.lock().unwrap();
         let failed: Vec<&String> = ended.range(first..next).filter_map(|(_, outcome)| outcome.as_ref().err()).collect();
         (failed.len() as u64, failed.last().map(|error| (*error).clone()))
     }
 }
 
 /// Waits like [`crate::rig::wait_until`], but long enough for requests that a model delays.
-async fn until_long(condition: impl AsyncFn() -> bool) {
+async fn wait_until_long(condition: impl AsyncFn() -> bool) {
     let started = clock::boot_us();
     while !condition().await {
-        assert!(clock::elapsed_since(started) < super::OVER_WITHIN, "some requests never end");
+        assert!(clock::elapsed_since(started) < super::CLEARED_WITHIN, "some requests never end");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -116,10 +116,10 @@ impl Drop for Traffic {
     }
 }
 
-async fn asked(client: &GatewayClient) -> Result<(), String> {
+async fn chat_with_retries(client: &GatewayClient) -> Result<(), String> {
     let mut last_error = String::new();
     for attempt in 0..TRIES {
-        match client.chat(&sized("m", "x", 40)).await {
+        match client.chat(&sized_body("m", "x", 40)).await {
             Ok(reply) if reply.status == 200 => return Ok(()),
             Ok(reply) => last_error = format!("{} {}", reply.status, reply.error_code()),
             Err(error) => last_error = format!("{error:#}"),
@@ -138,7 +138,7 @@ pub(super) struct Site {
     /// The wall clock of node 3. It is set only when the whole week runs.
     pub(super) clock: Option<WallClock>,
     /// The affected node, which a fault records for its fix.
-    pub(super) struck: usize,
+    pub(super) affected_node: usize,
     pub(super) tasks: Vec<JoinHandle<()>>,
     pub(super) client: GatewayClient,
 }
@@ -156,7 +156,7 @@ impl Site {
             .set("identity.redis_url", redis.url())
             .set("circuit.failures", 3)
             .set("circuit.open_ms", if is_whole { 30_000 } else { 3_000 })
-            .script(well());
+            .script(healthy_script());
         let mut cluster = builder.start().await.unwrap();
         let clock = is_whole.then(|| WallClock::new().unwrap());
         if let Some(clock) = &clock {
@@ -165,15 +165,15 @@ impl Site {
             cluster.leader().await.unwrap();
         }
         let balancer = Balancer::start(cluster.nodes.iter().map(|node| node.address().parse().unwrap())).await.unwrap();
-        until(async || balancer.is_ready(0) && balancer.is_ready(1) && balancer.is_ready(2)).await;
+        wait_until(async || balancer.is_ready(0) && balancer.is_ready(1) && balancer.is_ready(2)).await;
         let known = &cluster.clients[0];
         let client = GatewayClient::new(&balancer.base_url(), known.key(), known.admin_key());
         let traffic = Traffic::start(client.clone());
-        Self { cluster, postgres, redis, balancer, traffic, clock, struck: 0, tasks: Vec::new(), client }
+        Self { cluster, postgres, redis, balancer, traffic, clock, affected_node: 0, tasks: Vec::new(), client }
     }
 
     /// Runs `gateway` with the endpoints of all nodes, as an operator would.
-    async fn ran(&self, args: &[String]) -> Output {
+    async fn run_cli(&self, args: &[String]) -> Output {
         let endpoints: Vec<String> = self.cluster.nodes.iter().map(support::GatewayProcess::base_url).collect();
         let mut command = tokio::process::Command::new(GATEWAY);
         command.args(args).args(["--endpoint", &endpoints.join(","), "--admin-key", self.client.admin_key(), "--yes"]);
@@ -181,28 +181,28 @@ impl Site {
     }
 
     pub(super) async fn gateway(&self, args: &[String]) -> Result<(), String> {
-        let output = self.ran(args).await;
+        let output = self.run_cli(args).await;
         if output.status.success() {
             Ok(())
         } else {
-            Err(format!("`gateway {}` failed: {}", args.join(" "), said(&output)))
+            Err(format!("`gateway {}` failed: {}", args.join(" "), output_text(&output)))
         }
     }
 
     pub(super) async fn doctor(&self) -> Vec<Finding> {
-        let output = self.ran(&["doctor", "--output", "json", "--timeout", "3s"].map(str::to_owned)).await;
+        let output = self.run_cli(&["doctor", "--output", "json", "--timeout", "3s"].map(str::to_owned)).await;
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
     /// Waits until all remaining findings describe past events, and returns those findings.
-    pub(super) async fn calm(&self) -> Result<Vec<Finding>, String> {
+    pub(super) async fn wait_until_healthy(&self) -> Result<Vec<Finding>, String> {
         let started = clock::boot_us();
         loop {
             let found = self.doctor().await;
             if found.iter().all(Finding::is_past) {
                 return Ok(found);
             }
-            if clock::elapsed_since(started) > super::OVER_WITHIN {
+            if clock::elapsed_since(started) > super::CLEARED_WITHIN {
                 return Err(format!("something is wrong before it: {found:?}"));
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -216,25 +216,25 @@ impl Site {
     }
 
     /// Makes a client request `model` repeatedly, with `at_once` concurrent requests, until it is stopped.
-    pub(super) fn ask_for(&mut self, client: &GatewayClient, model: &'static str, at_once: usize) {
+    pub(super) fn start_load(&mut self, client: &GatewayClient, model: &'static str, at_once: usize) {
         for _ in 0..at_once {
             let client = client.clone();
             self.tasks.push(tokio::spawn(async move {
                 loop {
                     // The result is ignored, because it depends on the fault.
-                    let _ = tokio::time::timeout(GIVES_UP, client.chat(&sized(model, "x", 40))).await;
+                    let _ = tokio::time::timeout(SHORT_TIMEOUT, client.chat(&sized_body(model, "x", 40))).await;
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
             }));
         }
     }
 
-    pub(super) fn stop_asking(&mut self) {
+    pub(super) fn stop_load(&mut self) {
         self.tasks.drain(..).for_each(|task| task.abort());
     }
 }
 
 /// Returns a script for a healthy provider that responds in 20 ms.
-pub(super) fn well() -> Script {
+pub(super) fn healthy_script() -> Script {
     Script::from(Reply::tokens(5).head_delay(Duration::from_millis(20)))
 }

@@ -92,7 +92,7 @@ impl World {
 
     pub(super) fn finish_round(&mut self, leader: usize, index: usize, applied: &crate::entry::ApplyResult) {
         let this = &mut self.nodes[leader];
-        if this.round.as_ref().is_none_or(|(own, term, _)| *own != index || *term != applied.at.term) {
+        if this.round.as_ref().is_none_or(|(own, term, _)| *own != index || *term != applied.position.term) {
             return;
         }
         let Some((_, _, plan)) = this.round.take() else { return };
@@ -101,7 +101,7 @@ impl World {
         let stamp = this.state.stamp();
         let replies = this.policy.finish(&this.state, plan, applied);
         for reply in replies {
-            let to = reply.who.node.0 as usize;
+            let to = reply.lease_id.node.0 as usize;
             self.send(leader, to, Event::Reply { to, reply });
         }
         self.granted_probes(leader, &ops, &applied.outcomes);

@@ -62,7 +62,7 @@ impl World {
         let life = self.nodes[node].life;
         let now = self.nodes[node].boot(self.now);
         match self.nodes[node].holder.admit(now, &job.request) {
-            Decision::Go(ticket) => {
+            Decision::Admit(ticket) => {
                 self.check_rest(node);
                 self.report.local += u64::from(!ticket.is_without_lease() && self.now >= WARM_US);
                 self.report.served_from_quota_slices += u64::from(ticket.reservation().is_some());
@@ -75,7 +75,7 @@ impl World {
                     self.after(patience, Event::Leave { node, life, wait });
                 }
             }
-            Decision::Never { .. } | Decision::NoPool => {}
+            Decision::TooLarge { .. } | Decision::UnknownPool => {}
         }
         self.schedule_poll(node);
     }

@@ -11,7 +11,7 @@ impl World {
         for pool in node.state.pools(Stamp(0)) {
             if node.state.pools_version() >= node.disk.pools_version {
                 node.holder.set_pool(pool.id, pool.terms);
-                if pool.provider.is_resting {
+                if pool.provider.is_backing_off {
                     node.holder.back_off_pool(pool.id, node.state.last_applied().index);
                 }
             }

@@ -29,7 +29,7 @@ pub struct Balancer {
 struct Backend {
     address: Mutex<SocketAddr>,
     ready: AtomicBool,
-    given: AtomicUsize,
+    connection_count: AtomicUsize,
 }
 
 impl Backend {
@@ -47,7 +47,7 @@ impl Balancer {
         let backend = |address| Backend {
             address: Mutex::new(address),
             ready: AtomicBool::new(false),
-            given: AtomicUsize::new(0),
+            connection_count: AtomicUsize::new(0),
         };
         let backends: Arc<[Backend]> = gateways.into_iter().map(backend).collect();
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -77,7 +77,7 @@ impl Balancer {
 
     /// Returns the number of connections assigned to each gateway.
     pub fn connection_counts(&self) -> Vec<usize> {
-        self.backends.iter().map(|backend| backend.given.load(Ordering::Relaxed)).collect()
+        self.backends.iter().map(|backend| backend.connection_count.load(Ordering::Relaxed)).collect()
     }
 
     /// Waits until a gateway's readiness equals `is_ready`. Returns `false` on timeout.
@@ -118,7 +118,7 @@ async fn accept(listener: TcpListener, backends: Arc<[Backend]>) {
         let order = (0..backends.len()).map(|step| (next + step) % backends.len());
         let Some(at) = order.into_iter().find(|&at| backends[at].ready.load(Ordering::Acquire)) else { continue };
         next = at + 1;
-        backends[at].given.fetch_add(1, Ordering::Relaxed);
+        backends[at].connection_count.fetch_add(1, Ordering::Relaxed);
         carried.spawn(forward(client, backends[at].address()));
     }
 }

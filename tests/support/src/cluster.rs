@@ -27,8 +27,8 @@ pub struct ClusterBuilder {
     script: Script,
     settings: Vec<(String, Value)>,
     pools: Vec<(String, ConfigurePool)>,
-    lean: bool,
-    authority: Option<TestCa>,
+    counters_only: bool,
+    ca: Option<TestCa>,
     distance: Distance,
     node_distances: BTreeMap<usize, Distance>,
 }
@@ -47,7 +47,7 @@ pub struct Cluster {
     pub clients: Vec<GatewayClient>,
     peers: Vec<SocketAddr>,
     links: BTreeMap<(usize, usize), Link>,
-    authority: Option<TestCa>,
+    ca: Option<TestCa>,
     dir: tempfile::TempDir,
 }
 
@@ -60,8 +60,8 @@ impl ClusterBuilder {
             script: Script::default(),
             settings: Vec::new(),
             pools: Vec::new(),
-            lean: false,
-            authority: None,
+            counters_only: false,
+            ca: None,
             distance: Distance::default(),
             node_distances: BTreeMap::new(),
         }
@@ -84,7 +84,7 @@ impl ClusterBuilder {
     /// Enables mutual TLS between the nodes, with certificates signed by `ca`.
     #[must_use]
     pub fn mutual_tls(mut self, ca: TestCa) -> Self {
-        self.authority = Some(ca);
+        self.ca = Some(ca);
         self
     }
 
@@ -112,7 +112,7 @@ impl ClusterBuilder {
     /// Makes the upstream record only counters.
     #[must_use]
     pub fn counters_only(mut self) -> Self {
-        self.lean = true;
+        self.counters_only = true;
         self
     }
 
@@ -122,7 +122,7 @@ impl ClusterBuilder {
     /// Returns an error if any component fails to start.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let dir = tempfile::tempdir()?;
-        let options = Options { listen: None, lean: self.lean, script: self.script.clone() };
+        let options = Options { listen: None, counters_only: self.counters_only, script: self.script.clone() };
         let upstream = Upstream::start_with(options).await?;
         let peers = free_addresses(self.size)?;
         let mut links = BTreeMap::new();
@@ -141,7 +141,7 @@ impl ClusterBuilder {
         let nodes = futures_util::future::try_join_all(starts).await?;
         let admins = nodes.iter().map(|node| GatewayClient::new(&node.base_url(), "", ADMIN_KEY));
         let clients = admins.collect();
-        let mut cluster = Cluster { clients, upstream, nodes, peers, links, authority: self.authority, dir };
+        let mut cluster = Cluster { clients, upstream, nodes, peers, links, ca: self.ca, dir };
         cluster.leader().await?;
         let key = cluster.clients[0].create_key(&json!({"name": "test", "priority_ceiling": 0})).await?;
         cluster.clients.iter_mut().for_each(|client| *client = client.with_key(&key));
@@ -174,7 +174,7 @@ impl ClusterBuilder {
         for (path, value) in &self.settings {
             config = config.set(path, value.clone());
         }
-        match &self.authority {
+        match &self.ca {
             Some(ca) => Ok(config.certificates(&ca.write(&dir.join(format!("tls{id}")), id)?)),
             None => Ok(config),
         }
@@ -188,8 +188,8 @@ impl Cluster {
     }
 
     /// Returns the CA that signed the node certificates, if mutual TLS is enabled.
-    pub fn authority(&self) -> Option<&TestCa> {
-        self.authority.as_ref()
+    pub fn ca(&self) -> Option<&TestCa> {
+        self.ca.as_ref()
     }
 
     /// Returns a temporary directory that lives as long as the cluster.

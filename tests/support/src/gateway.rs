@@ -20,7 +20,7 @@ pub struct GatewayBuilder {
     config: Option<Config>,
     args: Vec<OsString>,
     env: Vec<(String, String)>,
-    patience: Duration,
+    ready_timeout: Duration,
 }
 
 impl GatewayBuilder {
@@ -32,7 +32,7 @@ impl GatewayBuilder {
             config: None,
             args: Vec::new(),
             env: Vec::new(),
-            patience: Duration::from_secs(30),
+            ready_timeout: Duration::from_secs(30),
         }
     }
 
@@ -65,7 +65,7 @@ impl GatewayBuilder {
     /// Sets the timeout for the gateway to become ready. The default is 30 seconds.
     #[must_use]
     pub fn ready_timeout(mut self, timeout: Duration) -> Self {
-        self.patience = timeout;
+        self.ready_timeout = timeout;
         self
     }
 
@@ -84,7 +84,7 @@ impl GatewayBuilder {
         };
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
         let mut process =
-            GatewayProcess { builder: self, dir, _kept: kept, child: None, address: String::new(), ready_us: 0 };
+            GatewayProcess { builder: self, dir, _temp_dir: kept, child: None, address: String::new(), ready_us: 0 };
         process.launch().await?;
         Ok(process)
     }
@@ -95,7 +95,7 @@ impl GatewayBuilder {
 pub struct GatewayProcess {
     builder: GatewayBuilder,
     dir: PathBuf,
-    _kept: Option<tempfile::TempDir>,
+    _temp_dir: Option<tempfile::TempDir>,
     child: Option<Child>,
     address: String,
     ready_us: u64,
@@ -292,8 +292,8 @@ impl GatewayProcess {
                 self.child = None;
                 bail!("the gateway exited with {status} before it was ready:\n{}", self.log_tail());
             }
-            if clock::elapsed_since(started_us) > self.builder.patience {
-                bail!("the gateway was not ready in {:?}:\n{}", self.builder.patience, self.log_tail());
+            if clock::elapsed_since(started_us) > self.builder.ready_timeout {
+                bail!("the gateway was not ready in {:?}:\n{}", self.builder.ready_timeout, self.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -46,7 +46,7 @@ async fn serve(args: Args) -> anyhow::Result<()> {
         }
         None => Script::default(),
     };
-    let options = Options { listen: Some(args.listen), lean: args.lean, script };
+    let options = Options { listen: Some(args.listen), counters_only: args.lean, script };
     let upstream = Upstream::start_with(options).await.with_context(|| format!("cannot listen on {}", args.listen))?;
     if let Some(path) = &args.address_file {
         let part = path.with_extension("part");

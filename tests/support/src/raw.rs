@@ -13,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub struct RawConn {
     reader: OwnedReadHalf,
     writer: OwnedWriteHalf,
-    ahead: BytesMut,
+    read_buffer: BytesMut,
 }
 
 /// An HTTP response as it was received.
@@ -48,7 +48,7 @@ impl RawConn {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (reader, writer) = stream.into_split();
-        Ok(Self { reader, writer, ahead: BytesMut::new() })
+        Ok(Self { reader, writer, read_buffer: BytesMut::new() })
     }
 
     /// Sends bytes.
@@ -62,7 +62,7 @@ impl RawConn {
     /// Sends `piece` up to `times` times, stopping early if the peer responds or disconnects.
     pub async fn send_repeated(&mut self, piece: &[u8], times: usize) {
         for _ in 0..times {
-            let Self { reader, writer, ahead } = self;
+            let Self { reader, writer, read_buffer: ahead } = self;
             tokio::select! {
                 biased;
                 _ = reader.read_buf(ahead) => return,
@@ -115,27 +115,27 @@ impl RawConn {
 
     /// Waits until `count` bytes have arrived or the peer closes the connection.
     pub async fn wait_bytes(&mut self, count: usize) {
-        while self.ahead.len() < count && self.read_more().await.is_some() {}
+        while self.read_buffer.len() < count && self.read_more().await.is_some() {}
     }
 
     /// Waits until the peer closes the connection, and returns the remaining bytes.
     pub async fn read_until_closed(&mut self) -> Vec<u8> {
         while self.read_more().await.is_some() {}
-        std::mem::take(&mut self.ahead).to_vec()
+        std::mem::take(&mut self.read_buffer).to_vec()
     }
 
     async fn head(&mut self) -> Option<(RawReply, Length)> {
         loop {
             let mut slots = [httparse::EMPTY_HEADER; 128];
             let mut parsed = httparse::Response::new(&mut slots);
-            if let httparse::Status::Complete(len) = parsed.parse(&self.ahead).ok()? {
+            if let httparse::Status::Complete(len) = parsed.parse(&self.read_buffer).ok()? {
                 let headers: Vec<(String, String)> = parsed
                     .headers
                     .iter()
                     .map(|h| (h.name.to_ascii_lowercase(), String::from_utf8_lossy(h.value).into_owned()))
                     .collect();
                 let head = RawReply { status: parsed.code?, headers, body: Vec::new() };
-                self.ahead.advance(len);
+                self.read_buffer.advance(len);
                 let length = match (head.header("content-length").parse(), head.header("transfer-encoding")) {
                     (_, "chunked") => Length::Chunked,
                     (Ok(bytes), _) => Length::Bytes(bytes),
@@ -168,17 +168,17 @@ impl RawConn {
     }
 
     async fn take(&mut self, bytes: usize) -> Option<Vec<u8>> {
-        while self.ahead.len() < bytes {
+        while self.read_buffer.len() < bytes {
             self.read_more().await?;
         }
-        Some(self.ahead.split_to(bytes).to_vec())
+        Some(self.read_buffer.split_to(bytes).to_vec())
     }
 
     async fn line(&mut self) -> Option<String> {
         loop {
-            if let Some(end) = memchr::memmem::find(&self.ahead, b"\r\n") {
-                let line = self.ahead.split_to(end);
-                self.ahead.advance(2);
+            if let Some(end) = memchr::memmem::find(&self.read_buffer, b"\r\n") {
+                let line = self.read_buffer.split_to(end);
+                self.read_buffer.advance(2);
                 return Some(String::from_utf8_lossy(&line).into_owned());
             }
             self.read_more().await?;
@@ -186,7 +186,7 @@ impl RawConn {
     }
 
     async fn read_more(&mut self) -> Option<()> {
-        match self.reader.read_buf(&mut self.ahead).await {
+        match self.reader.read_buf(&mut self.read_buffer).await {
             Ok(0) | Err(_) => None,
             Ok(_) => Some(()),
         }

@@ -72,7 +72,7 @@ pub struct StreamReply {
     /// The time at which the last byte arrived.
     pub ended_us: u64,
     /// The error that interrupted the stream, if any.
-    pub broken: Option<String>,
+    pub interruption: Option<String>,
 }
 
 impl StreamReply {
@@ -165,7 +165,7 @@ impl LiveStream {
             sent_us: self.sent_us,
             head_us: self.head_us,
             ended_us: clock::boot_us(),
-            broken,
+            interruption: broken,
         }
     }
 }

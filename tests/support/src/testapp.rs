@@ -18,7 +18,7 @@ pub struct TestAppBuilder {
     settings: Vec<(String, Value)>,
     pools: Vec<PoolChange>,
     env: Vec<(String, String)>,
-    lean: bool,
+    counters_only: bool,
 }
 
 type PoolSetup = Box<dyn FnOnce(Pool) -> Pool>;
@@ -55,7 +55,7 @@ impl TestApp {
             settings: Vec::new(),
             pools: Vec::new(),
             env: Vec::new(),
-            lean: false,
+            counters_only: false,
         }
     }
 
@@ -102,7 +102,7 @@ impl TestAppBuilder {
     /// Makes the upstream record only counters.
     #[must_use]
     pub fn counters_only(mut self) -> Self {
-        self.lean = true;
+        self.counters_only = true;
         self
     }
 
@@ -113,7 +113,7 @@ impl TestAppBuilder {
     pub async fn start(self) -> anyhow::Result<TestApp> {
         let dir = tempfile::tempdir()?;
         let data = dir.path().join("data");
-        let options = crate::upstream::Options { listen: None, lean: self.lean, script: self.script };
+        let options = crate::upstream::Options { listen: None, counters_only: self.counters_only, script: self.script };
         let upstream = Upstream::start_with(options).await?;
         let mut config = Config::one_node(&data, ADMIN_KEY);
         for PoolChange { model, change } in self.pools {

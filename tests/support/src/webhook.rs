@@ -20,14 +20,14 @@ pub struct HookCall {
 #[derive(Debug, Default)]
 struct HookState {
     calls: Mutex<Vec<HookCall>>,
-    answers: Mutex<VecDeque<u16>>,
-    more: Notify,
+    statuses: Mutex<VecDeque<u16>>,
+    arrived: Notify,
 }
 
 /// A running webhook receiver, which stops when the test ends.
 #[derive(Clone, Debug)]
 pub struct Hook {
-    told: Arc<HookState>,
+    state: Arc<HookState>,
     url: String,
 }
 
@@ -38,10 +38,10 @@ impl Hook {
     /// Returns an error if no port is free.
     pub async fn start(statuses: &[u16]) -> anyhow::Result<Self> {
         let state =
-            Arc::new(HookState { answers: Mutex::new(statuses.iter().copied().collect()), ..HookState::default() });
+            Arc::new(HookState { statuses: Mutex::new(statuses.iter().copied().collect()), ..HookState::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/hook/hidden-part-of-the-address", listener.local_addr()?);
-        let hook = Self { told: state.clone(), url };
+        let hook = Self { state: state.clone(), url };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // Ignore interrupted requests.
@@ -58,13 +58,13 @@ impl Hook {
 
     /// Returns all requests received so far.
     pub fn calls(&self) -> Vec<HookCall> {
-        self.told.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Waits until at least `times` requests have arrived, and returns them.
     pub async fn wait_calls(&self, times: usize) -> Vec<HookCall> {
         loop {
-            let more = self.told.more.notified();
+            let more = self.state.arrived.notified();
             let calls = self.calls();
             if calls.len() >= times {
                 return calls;
@@ -84,9 +84,9 @@ impl HookState {
                 break call;
             }
         };
-        let status = self.answers.lock().unwrap_or_else(PoisonError::into_inner).pop_front().unwrap_or(200);
+        let status = self.statuses.lock().unwrap_or_else(PoisonError::into_inner).pop_front().unwrap_or(200);
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
-        self.more.notify_waiters();
+        self.arrived.notify_waiters();
         let response = format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         stream.write_all(response.as_bytes()).await.context("cannot send the response")
     }

@@ -39,7 +39,7 @@ async fn a_stream_comes_in_chunks_with_usage_only_when_asked_for() {
     let client = client(&upstream);
     let mut body = chat_body("m", "hello", 100);
     let stream = client.chat_stream(&body).await.unwrap();
-    assert!(stream.is_done() && stream.usage().is_none() && stream.broken.is_none());
+    assert!(stream.is_done() && stream.usage().is_none() && stream.interruption.is_none());
     assert_eq!(stream.text(), "word ".repeat(10));
     assert_eq!(stream.events.len(), 1 + 3 + 1 + 1);
     body["stream_options"] = json!({"include_usage": true});
@@ -66,12 +66,12 @@ async fn a_cut_stream_lacks_its_terminator_and_a_cut_body_is_short() {
     let client = client(&upstream);
     upstream.set(Reply::cut_after(2));
     let stream = client.chat_stream(&chat_body("m", "hello", 9)).await.unwrap();
-    assert!(!stream.is_done() && stream.broken.is_some());
+    assert!(!stream.is_done() && stream.interruption.is_some());
     assert_eq!(stream.text(), "word word ");
     assert_eq!(only_call(&upstream).await.emitted_tokens, 2);
     assert!(client.chat(&chat_body("m", "hello", 9)).await.is_err());
     upstream.set(Reply { act: ReplyAction::CutAfter { chunks: 1, reset: true }, ..Reply::default() });
-    assert!(client.chat_stream(&chat_body("m", "hello", 9)).await.unwrap().broken.is_some());
+    assert!(client.chat_stream(&chat_body("m", "hello", 9)).await.unwrap().interruption.is_some());
     assert_eq!(upstream.wait_ended(3).await.closed_early, 0);
 }
 
@@ -170,7 +170,7 @@ async fn errors_garbage_and_odd_streams_come_as_scripted() {
     upstream.set(Reply { crlf: true, no_done: true, ..Reply::split_utf8() });
     let stream = client.chat_stream(&body).await.unwrap();
     assert_eq!(stream.text(), "zażółć gęślą jaźń, 漢字, 🙂");
-    assert!(!stream.is_done() && stream.broken.is_none());
+    assert!(!stream.is_done() && stream.interruption.is_none());
     upstream.set(Reply::giant_line(3_000_000));
     assert_eq!(client.chat_stream(&body).await.unwrap().text().len(), 3_000_000);
     upstream.set(Reply { act: ReplyAction::ErrorAfter { chunks: 1 }, ..Reply::default() });

@@ -57,9 +57,9 @@ pub(super) fn hasher(
     let ReadRequest {
         caller,
         headers,
-        asked,
+        outline: asked,
         is_array,
-        fit,
+        estimate: fit,
         upload,
         policy,
         // The body is hashed as the client sent it, before guardrails changed it.
@@ -70,13 +70,13 @@ pub(super) fn hasher(
         // The guardrail version and `key_with_rules` identify these rules.
         screening: _,
         // These fields decide when and where the request runs, and who pays for it.
-        presented: _,
+        credentials: _,
         session: _,
         priority: _,
         max_wait: _,
         wait_until: _,
         attempts: _,
-        ahead: _,
+        prepared: _,
         parsing: _,
         renewal: _,
         checkout: _,
@@ -84,9 +84,9 @@ pub(super) fn hasher(
         cache: _,
     } = read;
     // Gemini has the model and the stream flag in the path. The other fields always come from the body.
-    let RequestParams { model, stream, wants_usage: _, output_max: _, choices: _, thinking: _, service: _ } =
-        &asked.head;
-    let TenantCacheSettings { scope, begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
+    let RequestParams { model, stream, wants_usage: _, output_max: _, choices: _, thinking_tokens: _, service_tier: _ } =
+        &asked.params;
+    let TenantCacheSettings { scope, reset_at: begun_at, ttl_s: _, price_percent: _, models: _ } = terms;
     let fields = KeyFields {
         gateway_version: env!("CARGO_PKG_VERSION"),
         cache_owner: scope.id,
@@ -103,8 +103,8 @@ pub(super) fn hasher(
         is_array: *is_array,
         omits_routing_fields: policy.omits_routing,
         requested_model: model,
-        resolved_model: &fit.found.model,
-        model_settings: fit.found.pool.fingerprint,
+        resolved_model: &fit.resolved.model,
+        model_settings: fit.resolved.pool.fingerprint,
         headers: effective_headers(headers),
         files: upload.as_ref().map(|upload| upload.digest),
     };

@@ -23,7 +23,7 @@ pub(super) enum ClientEvent {
     /// audio.
     Audio {
         text: String,
-        letters: u64,
+        base64_chars: u64,
         reserved: Option<MemoryReservation>,
     },
     Other(ParsedEvent),
@@ -85,7 +85,7 @@ impl ClientEvent {
     fn parse(text: &str, head: &Head<'_>, memory: &BodyMemory, key: [u8; 16]) -> Result<Self, Error> {
         if head.r#type == "input_audio_buffer.append" {
             let reserved = memory.reserve(key, text.len())?;
-            return Ok(Self::Audio { text: text.to_owned(), letters: string_length(head.audio), reserved });
+            return Ok(Self::Audio { text: text.to_owned(), base64_chars: string_length(head.audio), reserved });
         }
         let shape = Shape::measure(Input::RealtimeEvent, text.as_bytes())?;
         // Ordinary events are not counted, so that a client can still cancel a response when its key has no memory

@@ -51,7 +51,7 @@ struct Head<'a> {
 
 impl Conversation {
     pub(super) async fn on_client_event(&mut self, event: Bytes) -> Result<(), CloseReason> {
-        let memory = self.asker.app.bodies.memory.clone();
+        let memory = self.context.app.body_limits.memory.clone();
         let key = self.client.key_id;
         let read = off_reactor(&event, {
             let event = event.clone();
@@ -59,8 +59,8 @@ impl Conversation {
         });
         let read = read.await.unwrap_or_else(|error| Err(EventRejection::new(error, Value::Null)));
         let forwarded = match read {
-            Ok(ClientEvent::Audio { text, letters, reserved }) => {
-                self.buffered += letters;
+            Ok(ClientEvent::Audio { text, base64_chars: letters, reserved }) => {
+                self.buffered_chars += letters;
                 Ok(Some((text, reserved)))
             }
             Ok(ClientEvent::Other(event)) => {
@@ -100,7 +100,7 @@ impl Conversation {
         if let Some(screened) = self.screen_event(&without_audio, &named).await? {
             tree = serde_json::from_str(&restore_base64(&screened, &text)).map_err(|_| Error::NotScreened)?;
         }
-        let mut meter = Meter::new(self.line.found.pool.tokenizer);
+        let mut meter = Meter::new(self.route.resolved.pool.tokenizer);
         let text_tokens = analyze_off_reactor(&without_audio.into(), move |event| {
             dialects::json::visit_texts(&String::from_utf8_lossy(event), &mut |piece| meter.add(piece));
             meter.tokens()
@@ -108,15 +108,15 @@ impl Conversation {
         .await?;
         self.new_tokens += audio_tokens + text_tokens;
         match tree["type"].as_str() {
-            Some("input_audio_buffer.clear") => self.buffered = 0,
+            Some("input_audio_buffer.clear") => self.buffered_chars = 0,
             // The client may request a response before the provider has confirmed this commit.
             Some("input_audio_buffer.commit") => {
-                self.new_tokens += self.settings.input_audio_ms(self.buffered) / INPUT_MS_PER_TOKEN;
+                self.new_tokens += self.settings.input_audio_ms(self.buffered_chars) / INPUT_MS_PER_TOKEN;
             }
             _ => {}
         }
         if let Some(session) = tree.get_mut("session").filter(|_| is_update) {
-            self.settings.rewrite_for_provider(session, &self.line.target.upstream_model(&self.line.found.model));
+            self.settings.rewrite_for_provider(session, &self.route.target.upstream_model(&self.route.resolved.model));
         }
         Ok(Some((tree.to_string(), reserved)))
     }
@@ -124,12 +124,12 @@ impl Conversation {
     /// Applies guardrails to an event. Returns the new event if guardrails changed it.
     async fn screen_event(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
         let (caller, screen) = self.current_policy(named).await?;
-        let app = &self.asker.app;
+        let app = &self.context.app;
         let route = Route::from_kind(&REALTIME);
-        let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.line.model)));
+        let body = Bytes::from(format!(r#"{{"model":{},"response":{event}}}"#, json!(self.route.model)));
         let outline = Arc::new(Wire::parse_outline(&route, &body)?);
-        let mut context = RequestContext::new(self.asker.arrival(), Family::Openai);
-        let screen_params = (&caller, self.line.found.pool.tokenizer, screen);
+        let mut context = RequestContext::new(self.context.arrival(), Family::Openai);
+        let screen_params = (&caller, self.route.resolved.pool.tokenizer, screen);
         let (outline, changed, _) =
             request_rules::screen_request(app, &route, screen_params, outline, body.clone(), &mut context).await?;
         Ok(outline.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
@@ -144,18 +144,20 @@ impl Conversation {
         attached: Attachments,
         waits: bool,
     ) -> impl Future<Output = Response<Body>> + use<> {
-        let mut request = self.asker.request(body.to_string().into());
-        request.extensions_mut().insert(Origin::Realtime(Arc::new(RealtimeRoute { attached, ..self.line.clone() })));
+        let mut request = self.context.request(body.to_string().into());
+        request
+            .extensions_mut()
+            .insert(Origin::Realtime(Arc::new(RealtimeRoute { attachments: attached, ..self.route.clone() })));
         if !waits {
             request.headers_mut().insert("x-tokligence-timeout-ms", HeaderValue::from_static("1000"));
         }
-        self.asker.run_pipeline(Route::from_kind(kind), request)
+        self.context.run_pipeline(Route::from_kind(kind), request)
     }
 
     fn admit_response(&self, response: &Value, waits: bool) -> impl Future<Output = Response<Body>> + use<> {
         let named = ["max_output_tokens", "max_response_output_tokens"].iter().find_map(|name| response.get(name));
         let cap = named.map_or(self.settings.cap(), Value::as_u64);
-        let body = json!({ "model": self.line.model, "max_output_tokens": cap, "response": response });
+        let body = json!({ "model": self.route.model, "max_output_tokens": cap, "response": response });
         self.request(
             &REALTIME,
             &body,
@@ -166,7 +168,7 @@ impl Conversation {
 
     fn request_response(&mut self, mut event: Value, reserved: Option<MemoryReservation>) {
         if !event["event_id"].is_string() {
-            event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
+            event["event_id"] = self.context.app.request_ids.next().to_string().replace("req_", "event_").into();
         }
         if !event["response"].is_object() {
             event["response"] = json!({});
@@ -181,28 +183,28 @@ impl Conversation {
     /// Requests an admitted response from the provider, with the output cap that was reserved for it.
     pub(super) async fn on_admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), CloseReason> {
         let Some(held) = HeldCall::take(&mut reply) else {
-            self.is_spent |= self.forward_rejection(reply, &event["event_id"]).await;
+            self.has_final_rejection |= self.forward_rejection(reply, &event["event_id"]).await;
             return Ok(());
         };
-        let Ok(mut screened) = serde_json::from_slice::<Value>(&held.on.body) else {
+        let Ok(mut screened) = serde_json::from_slice::<Value>(&held.info.body) else {
             RunningResponse::new(held).end_rejected();
             self.reject(&Error::NotScreened, &event["event_id"]).await;
             return Ok(());
         };
         event["response"] = screened["response"].take();
         if let Some(cap) =
-            held.on.cap.filter(|cap| screened["max_output_tokens"] != *cap && event["response"].is_object())
+            held.info.cap.filter(|cap| screened["max_output_tokens"] != *cap && event["response"].is_object())
         {
             event["response"]["max_output_tokens"] = cap.min(VOICE_OUTPUT_MAX).into();
         }
-        self.asked.push_back((event["event_id"].clone(), RunningResponse::new(held)));
+        self.requested.push_back((event["event_id"].clone(), RunningResponse::new(held)));
         self.send_to_provider(event.to_string()).await
     }
 
     pub(super) async fn on_provider_event(&mut self, message: Option<Message>) -> Result<(), CloseReason> {
         let text = match message {
             Some(Message::Text(text)) => text,
-            Some(Message::Close(_)) | None => return Err(CloseReason::ProviderLeft),
+            Some(Message::Close(_)) | None => return Err(CloseReason::ProviderDisconnected),
             Some(_) => return Ok(()),
         };
         if !shape::is_acceptable_response(text.as_bytes()) {
@@ -221,9 +223,9 @@ impl Conversation {
                     _ => Ok(()),
                 };
             }
-            "input_audio_buffer.speech_started" => self.speech_began_ms = head.audio_start_ms.unwrap_or(0),
+            "input_audio_buffer.speech_started" => self.speech_started_ms = head.audio_start_ms.unwrap_or(0),
             "input_audio_buffer.speech_stopped" => {
-                self.speech_ms = Some(head.audio_end_ms.unwrap_or(0).saturating_sub(self.speech_began_ms));
+                self.speech_ms = Some(head.audio_end_ms.unwrap_or(0).saturating_sub(self.speech_started_ms));
             }
             "input_audio_buffer.committed" if !self.is_ending => {
                 self.send_to_client(text.to_string()).await?;
@@ -243,24 +245,24 @@ impl Conversation {
             true => Ok(Vec::new()),
             false => self.transcripts.screen((event_type, item), text, &mut findings),
         };
-        let counts = &self.asker.app.firewall_counts;
+        let counts = &self.context.app.firewall_counts;
         if let Some((rule, ..)) = findings.iter().find(|(_, mode, _)| screened.is_err() && *mode == Mode::Enforce) {
             counts.record_block(rule, self.transcripts.team);
         }
         match self.transcribing.get_mut(item).and_then(|held| held.call.findings()) {
-            Some(of_call) => of_call.answer.extend(findings),
+            Some(of_call) => of_call.response.extend(findings),
             None => counts.record(&findings),
         }
         match event_type {
             "conversation.item.input_audio_transcription.completed" => {
                 if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
                     let usage = call.endpoint_usage(&ReportedUsage::parse(&REALTIME_TRANSCRIPTION, text.as_bytes()));
-                    call.end(CallEnding::Answered { http_status: 200, usage });
+                    call.end(CallEnding::Completed { http_status: 200, usage });
                 }
             }
             "conversation.item.input_audio_transcription.failed" => {
                 if let Some(HeldCall { call, .. }) = self.transcribing.remove(item) {
-                    call.end(CallEnding::Answered { http_status: 400, usage: Usage::default() });
+                    call.end(CallEnding::Completed { http_status: 400, usage: Usage::default() });
                 }
             }
             _ => {}
@@ -290,9 +292,10 @@ impl Conversation {
                 self.awaits_update = false;
                 return Ok(());
             }
-            let rejected = self.asked.iter().position(|(id, _)| id == about).and_then(|at| self.asked.remove(at));
+            let rejected =
+                self.requested.iter().position(|(id, _)| id == about).and_then(|at| self.requested.remove(at));
             rejected.into_iter().for_each(|(_, running)| running.end_rejected());
-        } else if !std::mem::replace(&mut self.has_begun, true) {
+        } else if !std::mem::replace(&mut self.has_started, true) {
             if let Some(update) = self.settings.initialize(&event["session"]) {
                 self.awaits_update = true;
                 self.send_to_provider(update.to_string()).await?;
@@ -310,16 +313,16 @@ impl Conversation {
     /// speaker's silence ended the turn.
     async fn on_audio_committed(&mut self, item: String) -> Result<(), CloseReason> {
         let speech_ms = self.speech_ms.take();
-        let buffered = std::mem::take(&mut self.buffered);
+        let buffered = std::mem::take(&mut self.buffered_chars);
         let milliseconds = speech_ms.unwrap_or_else(|| self.settings.input_audio_ms(buffered));
         self.new_tokens += speech_ms.unwrap_or(0).div_ceil(INPUT_MS_PER_TOKEN);
         if let Some(model) = self.settings.transcription_model() {
-            let attached = Attachments { milliseconds, is_guessed: true, ..Attachments::default() };
+            let attached = Attachments { milliseconds, is_duration_estimated: true, ..Attachments::default() };
             let mut reply = self.request(&REALTIME_TRANSCRIPTION, &json!({ "model": model }), attached, false).await;
             let Some(held) = HeldCall::take(&mut reply) else {
                 // End the session, or the provider would keep transcribing without being counted.
                 self.forward_rejection(reply, &Value::Null).await;
-                return Err(CloseReason::Refused);
+                return Err(CloseReason::Rejected);
             };
             self.transcribing.insert(item, held);
         }
@@ -369,14 +372,14 @@ impl Conversation {
     /// Handles the start of a response. A response that the provider started on its own, e.g. after a long silence, is
     /// admitted now.
     async fn on_response_created(&mut self, id: &str) -> Result<(), CloseReason> {
-        let mut running = match self.asked.pop_front() {
+        let mut running = match self.requested.pop_front() {
             Some((_, running)) => running,
             None => {
                 let mut reply = self.admit_response(&json!({}), false).await;
                 let Some(held) = HeldCall::take(&mut reply) else {
                     self.cancel(id).await?;
                     self.forward_rejection(reply, &Value::Null).await;
-                    return Err(CloseReason::Refused);
+                    return Err(CloseReason::Rejected);
                 };
                 RunningResponse::new(held)
             }

@@ -32,17 +32,17 @@ impl Conversation {
             );
             return Err(Error::invalid("model", message));
         }
-        let caller = self.asker.authenticate(RouteGroup::Audio).await?;
-        let Self { asker, line, settings, .. } = &*self;
+        let caller = self.context.authenticate(RouteGroup::Audio).await?;
+        let Self { context: asker, route: line, settings, .. } = &*self;
         let app = &asker.app;
         let requested = model_policy::check_realtime_route(app, &caller, line)?;
-        let mut others = vec![ModelNames::new(line.asked.clone(), &requested)];
+        let mut others = vec![ModelNames::new(line.requested_name.clone(), &requested)];
         if model_policy::depends_on_model(app, &caller) {
             for name in named.iter().copied().chain(settings.transcription_model()) {
                 others.extend(model_policy::check_secondary(app, &caller, name)?);
             }
         }
-        let model = ModelNames::new(line.model.clone(), &line.found);
+        let model = ModelNames::new(line.model.clone(), &line.resolved);
         let screen = request_rules::screen_for(app, &caller, &model, &others)?;
         Ok((caller, screen))
     }

@@ -22,8 +22,8 @@ pub(super) struct RunningResponse {
     /// The reserved input tokens. `output_max` is the reserved output tokens.
     prompt: u64,
     output_max: u64,
-    written: Meter,
-    spoken_ms: u64,
+    text_meter: Meter,
+    audio_ms: u64,
     screening: Option<StreamScreener>,
     /// Whether the response has been canceled.
     is_cancelled: bool,
@@ -34,10 +34,10 @@ impl RunningResponse {
         Self {
             call: held.call,
             deadline: held.deadline,
-            prompt: held.on.line.attached.tokens,
-            output_max: held.on.output_max,
-            written: Meter::new(held.on.line.found.pool.tokenizer),
-            spoken_ms: 0,
+            prompt: held.info.route.attachments.tokens,
+            output_max: held.info.output_max,
+            text_meter: Meter::new(held.info.route.resolved.pool.tokenizer),
+            audio_ms: 0,
             screening: held.screening.map(|rules| StreamScreener::new(rules, Wire::Responses, false)),
             is_cancelled: false,
         }
@@ -51,11 +51,11 @@ impl RunningResponse {
     }
 
     pub(super) fn record_text(&mut self, text: &str) {
-        self.written.add(TokenSource::Escaped(text));
+        self.text_meter.add(TokenSource::Escaped(text));
     }
 
     pub(super) fn record_audio(&mut self, milliseconds: u64) {
-        self.spoken_ms += milliseconds;
+        self.audio_ms += milliseconds;
     }
 
     /// Returns true once, when the response first exceeds its reserved output and must be canceled.
@@ -65,9 +65,9 @@ impl RunningResponse {
     }
 
     fn counted_usage(&mut self) -> Usage {
-        let spoken = self.spoken_ms / OUTPUT_MS_PER_TOKEN;
+        let spoken = self.audio_ms / OUTPUT_MS_PER_TOKEN;
         let prompt = self.prompt;
-        let completion = spoken + self.written.tokens();
+        let completion = spoken + self.text_meter.tokens();
         Usage {
             prompt,
             completion,
@@ -100,24 +100,24 @@ impl RunningResponse {
             None => self.counted_usage(),
         };
         let tokens = usage.total();
-        self.end(CallEnding::Answered { http_status: 200, usage });
+        self.end(CallEnding::Completed { http_status: 200, usage });
         tokens
     }
 
     /// Ends the call after the provider rejected it.
     pub(super) fn end_rejected(self) {
-        self.end(CallEnding::Answered { http_status: 400, usage: Usage::default() });
+        self.end(CallEnding::Completed { http_status: 400, usage: Usage::default() });
     }
 
     /// Ends the call as interrupted, with the usage counted so far.
     pub(super) fn interrupt(mut self, by: InterruptSource) {
         let usage = self.counted_usage();
-        self.end(CallEnding::Cut { http_status: 200, usage, by });
+        self.end(CallEnding::Interrupted { http_status: 200, usage, by });
     }
 
     fn end(mut self, ending: CallEnding) {
         if let (Some(screening), Some(findings)) = (&mut self.screening, self.call.findings()) {
-            findings.answer.extend(std::mem::take(&mut screening.findings));
+            findings.response.extend(std::mem::take(&mut screening.findings));
         }
         self.call.end(ending);
     }

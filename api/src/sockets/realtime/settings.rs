@@ -23,7 +23,7 @@ pub(super) struct Settings {
     /// The settings that the provider last reported.
     session: Value,
     /// Whether the client wants a response when the speaker stops.
-    wants_answers: bool,
+    wants_auto_response: bool,
 }
 
 impl Settings {
@@ -39,7 +39,7 @@ impl Settings {
             .lookup(TURN_DETECTION_PATHS)
             .filter(|turns| turns.is_object() && turns["create_response"] != false)?
             .clone();
-        self.wants_answers = true;
+        self.wants_auto_response = true;
         turns["create_response"] = false.into();
         let update = match session.pointer(TURN_DETECTION_PATHS[0]) {
             Some(_) => json!({ "type": session["type"], "audio": { "input": { "turn_detection": turns } } }),
@@ -54,7 +54,7 @@ impl Settings {
             *named = model.into();
         }
         if let Some(turns) = turn_detection_mut(session) {
-            self.wants_answers = turns["create_response"] != false;
+            self.wants_auto_response = turns["create_response"] != false;
             turns["create_response"] = false.into();
         }
     }
@@ -62,14 +62,15 @@ impl Settings {
     /// Records the provider's settings, and rewrites them to match what the client set.
     pub(super) fn rewrite_for_client(&mut self, session: &mut Value) {
         self.session = billed_settings(session);
-        if let Some(turns) = turn_detection_mut(session).filter(|_| self.wants_answers) {
+        if let Some(turns) = turn_detection_mut(session).filter(|_| self.wants_auto_response) {
             turns["create_response"] = true.into();
         }
     }
 
     /// Returns whether the gateway requests a response when the speaker stops.
     pub(super) fn should_auto_respond(&self) -> bool {
-        self.wants_answers && self.lookup(TURN_DETECTION_PATHS).is_some_and(|turns| turns["create_response"] == false)
+        self.wants_auto_response
+            && self.lookup(TURN_DETECTION_PATHS).is_some_and(|turns| turns["create_response"] == false)
     }
 
     /// Returns the transcription model.

@@ -41,7 +41,7 @@ pub(crate) enum AdminError {
     NotFound(String),
     /// The object is unknown. The message explains the possible reasons.
     #[error("{0}")]
-    Unknown(String),
+    NotFoundWithMessage(String),
     /// No configured pool has this name, so no request would be routed to it.
     #[error("{}", unknown_model_message(.name, .nearest.as_deref()))]
     UnknownPool {
@@ -87,7 +87,7 @@ pub(crate) enum AdminError {
          current cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data \
          on this node's disk."
     )]
-    NothingKnown,
+    CommitIndexUnknown,
     /// The change may or may not have been applied.
     #[error("The change may or may not have been applied. {0}")]
     Indeterminate(String),
@@ -107,12 +107,12 @@ impl AdminError {
         // A secret that was passed by mistake is not repeated.
         let is_secret =
             name.len() > KEY_PREFIX_CHARS_MAX && ["tok_", "adm_", "sk-"].iter().any(|start| name.starts_with(start));
-        Self::Unknown(not_found_message(kind, (!is_secret).then_some(name)))
+        Self::NotFoundWithMessage(not_found_message(kind, (!is_secret).then_some(name)))
     }
 
     /// Builds the error for a personal key that does not exist or belongs to another user.
     pub(crate) fn own_key_not_found() -> Self {
-        Self::Unknown(
+        Self::NotFoundWithMessage(
             "You do not have an API key with this name or ID. To list your keys, call `GET /api/v1/me/keys` (CLI: \
              `gateway me keys`)."
                 .to_owned(),
@@ -132,7 +132,7 @@ impl AdminError {
             Self::Unauthorized | Self::InvalidKey => (StatusCode::UNAUTHORIZED, "unauthorized", None),
             Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden", None),
             Self::Invalid { field, .. } => (StatusCode::BAD_REQUEST, "invalid", Some(field)),
-            Self::NotFound(_) | Self::Unknown(_) | Self::UnknownPool { .. } => {
+            Self::NotFound(_) | Self::NotFoundWithMessage(_) | Self::UnknownPool { .. } => {
                 (StatusCode::NOT_FOUND, "not_found", None)
             }
             Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", None),
@@ -140,7 +140,7 @@ impl AdminError {
             Self::Conflict { field, .. } => (StatusCode::CONFLICT, "conflict", Some(field)),
             Self::Stale(_) => (StatusCode::PRECONDITION_FAILED, "stale", Some("version")),
             Self::Busy { .. } => (StatusCode::SERVICE_UNAVAILABLE, "busy", None),
-            Self::Unavailable(_) | Self::NothingKnown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", None),
+            Self::Unavailable(_) | Self::CommitIndexUnknown => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", None),
             Self::Indeterminate(_) => (StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", None),
             Self::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal", None),
         }

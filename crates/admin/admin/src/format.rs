@@ -48,7 +48,7 @@ pub(crate) fn limit(limit: &ReachedLimit) -> String {
         (_, 60_000_000) => "per minute".to_owned(),
         (_, other) => format!("per {}", span(other)),
     };
-    match limit.most {
+    match limit.max {
         0 => format!("{} {period}", amount(dimension, 0).trim_start_matches("0 ").replace("$0.00", "spend")),
         maximum => format!("{} {period}", amount(dimension, maximum)),
     }
@@ -81,9 +81,9 @@ pub(crate) fn describe_limit(reached: &ReachedLimit, owner: &str) -> LimitDescri
     LimitDescription {
         of: owner.to_owned(),
         counts: dimension_name(reached.dimension()).to_owned(),
-        most: Some(reached.most).filter(|size| *size > 0),
+        most: Some(reached.max).filter(|size| *size > 0),
         per_s: Some(reached.per_us / 1_000_000).filter(|per_s| *per_s > 0),
-        is_providers: reached.is_providers,
+        is_providers: reached.is_provider_limit,
         in_words: limit(reached),
     }
 }
@@ -109,7 +109,7 @@ mod tests {
         assert_eq!([1, 2_500_000, 720_000_000, 12_600_000_000].map(span), ["1 ms", "2.5 s", "12 min", "3.5 h"]);
         let describe = |dimension, maximum, per_us| {
             let mut reached = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), dimension);
-            (reached.most, reached.per_us) = (maximum, per_us);
+            (reached.max, reached.per_us) = (maximum, per_us);
             limit(&reached)
         };
         assert_eq!(describe(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens per minute");

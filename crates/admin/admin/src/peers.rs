@@ -188,8 +188,8 @@ mod tests {
     #[track_caller]
     fn assert_name<C: PeerCall>(call: C, incoming: fn(C) -> IncomingCall, name: &str) {
         let known =
-            vec![KnownSetting { name: name.into(), version: Version { number: 0, node: 0 }, is_overruled: false }];
-        assert_eq!(call.request(), SettingsMessage { given: Vec::new(), known });
+            vec![KnownSetting { name: name.into(), version: Version { number: 0, node: 0 }, is_overridden: false }];
+        assert_eq!(call.request(), SettingsMessage { updates: Vec::new(), known });
         assert_eq!(IncomingCall::parse(name), Some(incoming(call)));
     }
 
@@ -214,6 +214,6 @@ mod tests {
     fn a_response_is_json_under_the_name_of_its_call() {
         let version = Version { number: 0, node: 0 };
         let given = vec![Setting { name: "doctor/reached".into(), version, body: b"[1]".to_vec() }];
-        assert_eq!(ReachableNodesCall.response(&vec![1]), SettingsMessage { given, known: Vec::new() });
+        assert_eq!(ReachableNodesCall.response(&vec![1]), SettingsMessage { updates: given, known: Vec::new() });
     }
 }

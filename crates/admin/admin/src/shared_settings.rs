@@ -34,7 +34,7 @@ pub(crate) struct SharedSettings {
     /// The models that were added on top of the configuration files.
     pub models: ModelDocuments,
     marketplace: Marketplace,
-    cluster_use: Arc<ClusterUsage>,
+    cluster_usage: Arc<ClusterUsage>,
     app: Arc<App>,
     leader: raft::Leader,
     data_dir: Arc<Path>,
@@ -58,9 +58,10 @@ impl SharedSettings {
         let models =
             ModelDocuments::open(app.clone(), leader.clone(), seeds, prices, target_keys.clone(), data_dir).await;
         let rules = RuleDocuments::open(app.clone(), leader.clone(), data_dir).await;
-        let cluster_use = capacity.cluster_use.clone();
+        let cluster_use = capacity.cluster_usage.clone();
         let data_dir = Arc::from(data_dir);
-        let settings = Self { target_keys, rules, models, marketplace, cluster_use, app, leader, data_dir };
+        let settings =
+            Self { target_keys, rules, models, marketplace, cluster_usage: cluster_use, app, leader, data_dir };
         group.share_settings(Arc::new(settings.clone()));
         tokio::join!(
             settings.target_keys.start_sync(),

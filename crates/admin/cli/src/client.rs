@@ -72,7 +72,7 @@ pub(super) struct Call {
     bytes: Option<bytes::Bytes>,
     headers: Vec<(&'static str, String)>,
     /// The minimum timeout for this request, regardless of `--timeout`.
-    patience: Duration,
+    min_timeout: Duration,
 }
 
 impl<R> From<Request<R>> for Call {
@@ -91,7 +91,7 @@ impl Call {
         let path = path.iter().map(|&segment| segment.to_owned()).collect();
         let query = Vec::new();
         let headers = Vec::new();
-        Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
+        Self { method: Method::GET, path, query, body: None, bytes: None, headers, min_timeout: Duration::ZERO }
     }
 
     /// Creates a DELETE request.
@@ -123,7 +123,7 @@ impl Call {
 
     /// Extends the timeout for a slow request, such as one that scans many usage records.
     pub(super) fn with_long_timeout(self) -> Self {
-        Self { patience: Duration::from_secs(600), ..self }
+        Self { min_timeout: Duration::from_secs(600), ..self }
     }
 
     /// Adds a query parameter if `value` is present.
@@ -165,19 +165,19 @@ pub(super) struct Client {
     admin_key: Option<String>,
     timeout: Duration,
     /// If set, the slot that records the first mutating request, which is then not sent.
-    kept: Option<Arc<OnceLock<Value>>>,
+    captured_change: Option<Arc<OnceLock<Value>>>,
 }
 
 impl Client {
     /// Creates a client. `timeout` applies to each response.
     pub(super) fn new(endpoints: Endpoints, admin_key: Option<String>, timeout: Duration) -> Result<Self, Failure> {
-        let failed = |cause: String| Failure::Refused(format!("Could not start the HTTP client: {cause}."));
+        let failed = |cause: String| Failure::Rejected(format!("Could not start the HTTP client: {cause}."));
         let tls = net::tls::config().map_err(|error| failed(error.to_string()))?;
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
         // A key from a file or a mounted secret ends with a line break.
         let admin_key = admin_key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
-        Ok(Self { http, endpoints, admin_key, timeout, kept: None })
+        Ok(Self { http, endpoints, admin_key, timeout, captured_change: None })
     }
 
     /// Formats the endpoints for messages.
@@ -204,7 +204,7 @@ impl Client {
     /// and fails that request.
     pub(super) fn capture_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
         let kept = Arc::new(OnceLock::new());
-        (Self { kept: Some(kept.clone()), ..self.clone() }, kept)
+        (Self { captured_change: Some(kept.clone()), ..self.clone() }, kept)
     }
 
     /// Sends a request to an admin endpoint.
@@ -243,16 +243,16 @@ impl Client {
     pub(super) async fn json<T: DeserializeOwned>(&self, call: Call) -> Result<T, Failure> {
         let writes = call.is_mutating();
         let path = call.path.clone();
-        let timeout = self.timeout.max(call.patience);
+        let timeout = self.timeout.max(call.min_timeout);
         let response = tokio::time::timeout(timeout, async {
             let response = self.send(call).await?;
             response.bytes().await.map_err(|error| interrupted_error(writes, &error))
         });
         let body = match response.await.unwrap_or_else(|_| Err(timeout_error(timeout, writes))) {
-            Err(Failure::Refused(message))
+            Err(Failure::Rejected(message))
                 if message.ends_with(" not found") || message.contains(" was not found. Run ") =>
             {
-                return Err(Failure::Refused(Box::pin(self.not_found(&path, message)).await));
+                return Err(Failure::Rejected(Box::pin(self.not_found(&path, message)).await));
             }
             response => response?,
         };
@@ -307,11 +307,11 @@ impl Client {
     /// A node may be unable to handle it because it is partitioned from the cluster. A request that may have been
     /// applied is never resent.
     async fn send(&self, call: Call) -> Result<reqwest::Response, Failure> {
-        if let Some(captured) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
+        if let Some(captured) = self.captured_change.as_ref().filter(|_| call.method != Method::GET) {
             let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
             captured
                 .get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
-            return Err(Failure::Refused("Nothing was changed.".to_owned()));
+            return Err(Failure::Rejected("Nothing was changed.".to_owned()));
         }
         let key = self.admin_key.as_deref().ok_or_else(|| {
             let message =

@@ -114,7 +114,7 @@ impl ClusterSettings {
 }
 
 async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeReport, Failure> {
-    let unreadable = |cause: String| Failure::Refused(format!("Cannot read {}: {cause}.", file.display()));
+    let unreadable = |cause: String| Failure::Rejected(format!("Cannot read {}: {cause}.", file.display()));
     let bytes = if file.as_os_str() == "-" {
         let mut bytes = Vec::new();
         std::io::stdin().read_to_end(&mut bytes).map_err(Failure::io)?;
@@ -124,12 +124,12 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeRe
     };
     let text = crate::sheet::decode(&bytes).map_err(unreadable)?;
     let invalid = |cause: String| {
-        Failure::Refused(format!("Cannot use {}: {}.", file.display(), cause.trim_end().trim_end_matches('.')))
+        Failure::Rejected(format!("Cannot use {}: {}.", file.display(), cause.trim_end().trim_end_matches('.')))
     };
     let wanted = read(&text).map_err(invalid)?;
     let client = &context.client;
     let mut changes = Vec::new();
-    for (part, entries) in &wanted.parts {
+    for (part, entries) in &wanted.sections {
         changes.extend(part.changes(&export::fetch(client, *part).await?, Some(entries)));
     }
     changes.sort_by_key(Change::deletes_profile);
@@ -155,7 +155,7 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
         // The rejected change may have been partially applied.
         for applied in changes[..=index].iter().rev() {
             if applied.clone().invert().apply(&context.client).await.is_err() && applied.name != change.name {
-                left.push(format!("{} {}", applied.part.section(), applied.name));
+                left.push(format!("{} {}", applied.section.section(), applied.name));
             }
         }
         if let Some(version) = models_before {
@@ -166,10 +166,10 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
         let message = format!(
             "Cannot apply \"{}\" in section `{}`. {}",
             change.name,
-            change.part.section(),
+            change.section.section(),
             rejection.to_string().trim_end_matches('.')
         );
-        return Err(Failure::Refused(match left.is_empty() {
+        return Err(Failure::Rejected(match left.is_empty() {
             true => format!("{message}. Nothing was changed."),
             false => format!("{message}. These changes could not be rolled back: {}.", left.join(", ")),
         }));
@@ -183,7 +183,7 @@ struct DesiredState {
     models: JsonObject,
     aliases: JsonObject,
     /// The sections that are present in the file.
-    parts: Vec<(ConfigSection, Entries)>,
+    sections: Vec<(ConfigSection, Entries)>,
 }
 
 /// Parses a file. Sections other than those read here are specific to one node.
@@ -207,7 +207,7 @@ fn read(text: &str) -> Result<DesiredState, String> {
     }
     let others = all.keys().chain(provider.keys()).cloned().collect::<Vec<_>>();
     match others.is_empty() {
-        true => Ok(DesiredState { models, aliases, parts }),
+        true => Ok(DesiredState { models, aliases, sections: parts }),
         false => Err(format!(
             "`{}` is not a section that this command can apply. Only the cluster-wide sections that \
              `gateway config export` prints are supported. To change a node's own settings, edit that node's \
@@ -251,7 +251,7 @@ mod tests {
         let text = to_toml(&ClusterSettings { config: config.try_into().unwrap(), sections, ..Default::default() });
         let wanted = read(&text).unwrap();
         assert_eq!((Value::Object(wanted.models), &wanted.aliases["best"]), (models, &json!("gpt-5.1")), "{text}");
-        assert_eq!(wanted.parts[0].1["search"]["rps"], 5);
+        assert_eq!(wanted.sections[0].1["search"]["rps"], 5);
         assert_eq!(read(&to_toml(&ClusterSettings::default())).unwrap(), DesiredState::default());
         assert!(read("[node]\nid = 1\n").unwrap_err().contains("`node` is not a section that this command can apply"));
     }

@@ -73,7 +73,7 @@ impl MoveArgs {
                 "The source database \"{path}\" does not exist. Pass the node's configuration file with `--config`, or \
                  the database URL with `--from`."
             );
-            return Err(Failure::Refused(message));
+            return Err(Failure::Rejected(message));
         }
         let from = open_database(&from).await?;
         let to = open_database(&to).await?;
@@ -104,7 +104,7 @@ async fn sync_until_cutover(
     let mut copied: usize = 0;
     let mut reported = Vec::new();
     loop {
-        copied += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
+        copied += mover.sync_changes(&mut moved.cursor).await.map_err(to_failure)?;
         let status = context.client.call(database::STATUS.request()).await;
         // A starting node may not respond or may not know its peers yet, so it could be using either database.
         let nodes = status.map(|status| status.into_inner().nodes).unwrap_or_default();
@@ -113,7 +113,7 @@ async fn sync_until_cutover(
         let are_all_known = !nodes.is_empty() && nodes.iter().all(|node| node.id.is_some());
         if are_all_known && remaining.is_empty() {
             // Copy anything that the last node wrote while it was stopping.
-            copied += mover.sync_changes(&mut moved.followed).await.map_err(to_failure)?;
+            copied += mover.sync_changes(&mut moved.cursor).await.map_err(to_failure)?;
             return context.output.progress(&format!(
                 "All nodes use the new database. Copied {} after the initial copy. \
                  The old database still has its data.",
@@ -134,7 +134,7 @@ async fn copy(context: &Context, mover: &DatabaseTransfer) -> Result<CopySummary
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} usage records  {elapsed} (eta {eta})  {msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     let on_progress = |progress: Progress| {
-        bar.set_length(progress.of);
+        bar.set_length(progress.total);
         bar.set_position(progress.done);
         bar.set_message(progress.table);
     };
@@ -180,6 +180,8 @@ fn to_failure(transfer_error: TransferError) -> Failure {
         TransferError::Database(error) => Failure::Unhealthy(format!(
             "The migration was interrupted by a database error ({error}). Run the command again to resume."
         )),
-        transfer_error => Failure::Refused(ensure_period(&format!("Could not migrate the database: {transfer_error}"))),
+        transfer_error => {
+            Failure::Rejected(ensure_period(&format!("Could not migrate the database: {transfer_error}")))
+        }
     }
 }

@@ -21,7 +21,7 @@ const STORES: [&str; 2] = ["the database", "the key store"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     /// The gateway rejected the request, or the resource does not exist.
-    Refused(String),
+    Rejected(String),
     /// The arguments are invalid or inconsistent.
     Usage(String),
     /// The gateway responds but is unhealthy.
@@ -42,7 +42,7 @@ impl Failure {
     /// Returns the process exit code.
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Failure::Refused(_) => 1,
+            Failure::Rejected(_) => 1,
             Failure::Usage(_) => 2,
             Failure::Unhealthy(_) => 3,
             Failure::Unreachable(_) => 4,
@@ -56,12 +56,12 @@ impl Failure {
     /// Reports a failed local read or write.
     #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
     pub(super) fn io(error: std::io::Error) -> Self {
-        Failure::Refused(format!("An I/O operation failed on this machine: {error}."))
+        Failure::Rejected(format!("An I/O operation failed on this machine: {error}."))
     }
 
     /// Reports a failed operation on a file, e.g. `Could not read "a.key": permission denied.`
     pub(super) fn file(verb: &str, path: &Path, cause: &dyn fmt::Display) -> Self {
-        Failure::Refused(ensure_period(&format!("Could not {verb} \"{}\": {cause}", path.display())))
+        Failure::Rejected(ensure_period(&format!("Could not {verb} \"{}\": {cause}", path.display())))
     }
 
     /// Reports a successful response that does not have the expected form.
@@ -88,7 +88,7 @@ impl Failure {
 
     fn message_mut(&mut self) -> &mut String {
         match self {
-            Failure::Refused(message)
+            Failure::Rejected(message)
             | Failure::Usage(message)
             | Failure::Unhealthy(message)
             | Failure::Unreachable(message)
@@ -114,14 +114,14 @@ impl Failure {
                 let failure = Failure::OutcomeUnknown(message);
                 if has_advice { failure } else { failure.with_suffix(CHECK_FIRST) }
             }
-            503 if code == "busy" => Failure::Refused(message),
+            503 if code == "busy" => Failure::Rejected(message),
             503 if STORES.contains(&part.as_deref().unwrap_or_default()) => Failure::Unhealthy(message)
                 .with_suffix("The nodes are still running. Run `gateway doctor` for details."),
             503 => Failure::NoQuorum(message).with_suffix("Run `gateway cluster status` to see which nodes are up."),
             500.. if code == "internal" => Failure::Unhealthy(message),
             500.. => Failure::Unhealthy(message)
                 .with_suffix(&format!("Check the gateway's log for details (HTTP {status}).")),
-            _ => Failure::Refused(message),
+            _ => Failure::Rejected(message),
         }
     }
 }
@@ -151,7 +151,7 @@ pub(super) fn ensure_period(text: &str) -> String {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Refused(message)
+            Failure::Rejected(message)
             | Failure::Usage(message)
             | Failure::Unhealthy(message)
             | Failure::Unreachable(message)
@@ -207,16 +207,16 @@ mod tests {
     #[test]
     fn errors_in_other_formats_keep_their_message() {
         for body in [r#"{"error":{"message":"too long","code":null}}"#, r#"{"error":"too long"}"#] {
-            assert_eq!(Failure::from_response(400, body), Failure::Refused("too long".into()));
+            assert_eq!(Failure::from_response(400, body), Failure::Rejected("too long".into()));
         }
         for body in [r#"{"error":{"code":400}}"#, r#"{"detail":"too long"}"#] {
-            assert_eq!(Failure::from_response(400, body), Failure::Refused(body.into()));
+            assert_eq!(Failure::from_response(400, body), Failure::Rejected(body.into()));
         }
     }
 
     #[test]
     fn a_non_json_response_is_shown_verbatim() {
-        assert_eq!(Failure::from_response(404, "not here\n"), Failure::Refused("not here".into()));
-        assert_eq!(Failure::from_response(404, ""), Failure::Refused("The server returned status 404.".into()));
+        assert_eq!(Failure::from_response(404, "not here\n"), Failure::Rejected("not here".into()));
+        assert_eq!(Failure::from_response(404, ""), Failure::Rejected("The server returned status 404.".into()));
     }
 }

@@ -94,7 +94,7 @@ impl LitellmArgs {
         let client = context.client.with_min_timeout(IMPORT_TIMEOUT);
         let result = apply_import(&client, &models, &tenants, self.dry_run).await?;
         let spent = if self.dry_run {
-            json!({ "counted": tenants.spent.len() })
+            json!({ "counted": tenants.spend.len() })
         } else {
             let spent = record_spend(&client, &tenants).await?;
             let usage = ImportUsageRequest { from: ORIGIN.to_owned(), rows: daily_usage(&source)? };
@@ -108,7 +108,7 @@ impl LitellmArgs {
         context.output.show(&output, |_| text(&report, &result, self.dry_run))?;
         let rejected = result.tenants.as_ref().map_or(0, |tenants| tenants.refused);
         if rejected > 0 {
-            return Err(Failure::Refused(format!(
+            return Err(Failure::Rejected(format!(
                 "No teams, users or API keys were imported because {} failed validation. Fix the errors listed \
                  above and import again.",
                 plural(rejected, "record")
@@ -255,7 +255,7 @@ fn daily_usage(source: &Source) -> Result<Vec<ExternalUsage>, Failure> {
             match &row[column] {
             Value::Null => Ok(0),
             value => value.as_u64().ok_or_else(|| {
-                Failure::Refused(format!(
+                Failure::Rejected(format!(
                     "Could not import LiteLLM's usage for {}: `{column}` is {value}, but it must be a whole number of 0 or \
                      more. Correct the row in `LiteLLM_DailyUserSpend`, then run the import again.",
                     row["date"]
@@ -279,7 +279,7 @@ fn daily_usage(source: &Source) -> Result<Vec<ExternalUsage>, Failure> {
 
 /// Counts the spend in LiteLLM against the gateway's budgets.
 async fn record_spend(client: &Client, tenants: &Tenants) -> Result<Response<ExternalSpendResult>, Failure> {
-    let request = RecordExternalSpendRequest { rows: tenants.spent.iter().cloned().map(Row::from).collect() };
+    let request = RecordExternalSpendRequest { rows: tenants.spend.iter().cloned().map(Row::from).collect() };
     client.call(external_usage::RECORD_SPEND.with_body(&request)).await
 }
 

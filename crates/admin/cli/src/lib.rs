@@ -365,7 +365,7 @@ struct Context {
     client: Client,
     output: Output,
     yes: bool,
-    confirmed: Option<String>,
+    confirmation: Option<String>,
 }
 
 impl Context {
@@ -374,9 +374,9 @@ impl Context {
         if self.yes {
             return Ok(());
         }
-        if let Some(confirmed) = &self.confirmed {
+        if let Some(confirmed) = &self.confirmation {
             let other = || {
-                Failure::Refused(format!(
+                Failure::Rejected(format!(
                     "The `--confirm` value \"{confirmed}\" does not match \"{name}\". Nothing was changed."
                 ))
             };
@@ -392,7 +392,7 @@ impl Context {
         if typed.trim() == name {
             return Ok(());
         }
-        Err(Failure::Refused(format!(
+        Err(Failure::Rejected(format!(
             "The action was not confirmed, so nothing was changed. To skip the prompt, pass `--confirm '{name}'` or \
              `--yes`."
         )))
@@ -435,7 +435,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             None => login::stored_key(&endpoints).or_else(|| endpoints.dev_file("admin-key")),
         };
         let client = Client::new(endpoints, admin_key, timeout)?;
-        Ok(Context { client, output: Output::new(output), yes, confirmed: confirm.clone() })
+        Ok(Context { client, output: Output::new(output), yes, confirmation: confirm.clone() })
     };
     match command.run {
         TopLevelCommand::Key { run } => run.run(&context(endpoints)?).await,
@@ -460,7 +460,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             let message = "An API key is required. Pass `--api-key`, set `TOKLIGENCE_API_KEY`, or run `gateway login`.";
             let key = key.ok_or_else(|| Failure::NotAllowed(message.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
-            args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
+            args.run(&Context { client, output: Output::new(output), yes, confirmation: confirm }).await
         }
         TopLevelCommand::Price { run } => run.run(&context(endpoints)?).await,
         TopLevelCommand::Guardrail { run } => run.run(&context(endpoints)?).await,
@@ -477,7 +477,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         TopLevelCommand::Login(args) => {
             // The user has no key before signing in.
             let client = Client::new(endpoints.clone(), Some("-".to_owned()), timeout)?;
-            args.run(&Context { client, output: Output::new(output), yes, confirmed: None }, &endpoints).await
+            args.run(&Context { client, output: Output::new(output), yes, confirmation: None }, &endpoints).await
         }
         TopLevelCommand::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
         TopLevelCommand::Me(args) => {
@@ -486,7 +486,7 @@ async fn run(command: Command) -> Result<(), Failure> {
                 "An API key is required. Run `gateway login`, set `TOKLIGENCE_API_KEY`, or pass `--key-file`.";
             let key = key.ok_or_else(|| Failure::NotAllowed(message.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
-            args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
+            args.run(&Context { client, output: Output::new(output), yes, confirmation: confirm }).await
         }
         TopLevelCommand::Rejections(args) => args.run(&context(endpoints)?).await,
         TopLevelCommand::Why(mut args) => {

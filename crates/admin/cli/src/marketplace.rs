@@ -113,7 +113,7 @@ impl MarketplaceCommand {
         };
         let status = match self {
             Self::Enable { accept_terms, buy, sell, email, name, account, code } => {
-                let new = NewAccount { email, name, proof: account.zip(code) };
+                let new = NewAccount { email, name, verification: account.zip(code) };
                 enable(context, accept_terms, (buy, sell), new).await?
             }
             Self::RotateKey => client.call(marketplace::ROTATE_KEY.request()).await?,
@@ -184,7 +184,7 @@ struct NewAccount {
     email: Option<String>,
     name: Option<String>,
     /// The ID of an account that awaits verification, and its verification code.
-    proof: Option<(String, String)>,
+    verification: Option<(String, String)>,
 }
 
 impl NewAccount {
@@ -197,7 +197,7 @@ impl NewAccount {
             id: Some(id.to_owned()),
             code: Some(code.to_owned()),
         };
-        let request = match &self.proof {
+        let request = match &self.verification {
             Some((id, code)) => verification(id, code),
             None => CreateMarketplaceAccountRequest {
                 terms: Some(terms.to_owned()),
@@ -210,7 +210,7 @@ impl NewAccount {
         let sign_up = context.client.call(marketplace::CREATE_ACCOUNT.with_body(&request)).await?;
         if let Some(id) = &sign_up.waits_for_code {
             if !stdin().is_terminal() {
-                return Err(Failure::Refused(format!(
+                return Err(Failure::Rejected(format!(
                     "A verification code was sent to {}. To continue, run `gateway marketplace enable \
                      --accept-terms {terms} --account {id} --code CODE`.",
                     self.email.unwrap_or_default()
@@ -240,7 +240,7 @@ async fn enable(
     let decide = |is_requested: bool, text: &str| match &accepted {
         _ if !is_requested => Ok(Patch::Keep),
         Some(accepted) if accepted == version => Ok(Patch::Set(true)),
-        Some(accepted) => Err(Failure::Refused(format!(
+        Some(accepted) => Err(Failure::Rejected(format!(
             "The current version of the marketplace terms is {version}, not {accepted}. Read them with `gateway \
              marketplace status`, then pass `--accept-terms {version}`."
         ))),
@@ -257,7 +257,7 @@ async fn enable(
 
 fn prompt_consent(terms: &str, version: &str) -> Result<bool, Failure> {
     if !stdin().is_terminal() {
-        return Err(Failure::Refused(format!(
+        return Err(Failure::Rejected(format!(
             "Cannot prompt you to accept the terms because this is not a terminal. Read them with `gateway \
              marketplace status`, then add `--accept-terms {version}`."
         )));

@@ -404,7 +404,7 @@ async fn save(context: &Context, model: &str, body: &SetModelRequest) -> Result<
         settings.is_some_and(|given| ["base_url", "auth", "targets"].iter().all(|key| !given.contains_key(*key)));
     let is_about_url = |message: &str| message.contains("base_url: ") || message.contains("base_url` is required");
     match saved {
-        Err(Failure::Refused(message)) if lacks_url && is_about_url(&message) => Err(Failure::Refused(format!(
+        Err(Failure::Rejected(message)) if lacks_url && is_about_url(&message) => Err(Failure::Rejected(format!(
             "`--base-url` is required, because the provider of model \"{model}\" cannot be inferred from its name. \
              Pass the provider's API URL, e.g. `--base-url https://api.openai.com/v1`."
         ))),

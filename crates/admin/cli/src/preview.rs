@@ -88,7 +88,7 @@ async fn change(context: &Context, typed: &str) -> Result<PreviewChange, Failure
         Failure::Usage(format!("Invalid command `{typed}`: {}", error.trim_start_matches("error: ").trim_end()))
     })?;
     let (client, captured) = context.client.capture_changes();
-    let context = Context { client, output: Output::new(Format::Json), yes: true, confirmed: None };
+    let context = Context { client, output: Output::new(Format::Json), yes: true, confirmation: None };
     let result = match command.run {
         TopLevelCommand::Model { run } => run.run(&context).await,
         TopLevelCommand::Pool { run } => run.run(&context).await,

@@ -17,7 +17,7 @@ use std::path::Path;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Sheet {
     /// The column names, in lowercase and with underscores.
-    pub(super) head: Vec<String>,
+    pub(super) header: Vec<String>,
     /// The non-empty rows, each with its line number in the file.
     pub(super) rows: Vec<(u64, Vec<String>)>,
 }
@@ -39,7 +39,7 @@ pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
 pub(super) fn read_free_text(file: &Path, column: &str) -> Result<Sheet, Failure> {
     read_with(file, column, |text| {
         let readings = SEPARATORS.into_iter().filter_map(|separator| parse_delimited(text, separator, column));
-        readings.min_by_key(|reading| reading.as_ref().map_or((true, false), |sheet| (false, sheet.head.len() == 1)))
+        readings.min_by_key(|reading| reading.as_ref().map_or((true, false), |sheet| (false, sheet.header.len() == 1)))
     })
 }
 
@@ -119,7 +119,7 @@ fn parse_delimited(text: &str, separator: u8, column: &str) -> Option<Result<She
         // A non-breaking space looks like a normal space.
         rows.push((line, record.iter().map(|cell| cell.replace('\u{a0}', " ").trim().to_owned()).collect()));
     }
-    head.map(|head| Ok(Sheet { head, rows }))
+    head.map(|head| Ok(Sheet { header: head, rows }))
 }
 
 /// Returns the column names if the row is the header, meaning that it contains `column`.
@@ -255,7 +255,7 @@ mod tests {
             |separator: &str| ["Name;Tokens per day", "Renée;5", "", ";", "Kim;7"].join("\r\n").replace(';', separator);
         let wide = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
         let expected = sheet(b"name,tokens_per_day\nRen\xc3\xa9e,5\n\n,\nKim,7\n").unwrap();
-        assert_eq!(expected.head, ["name", "tokens_per_day"]);
+        assert_eq!(expected.header, ["name", "tokens_per_day"]);
         assert_eq!(expected.rows.iter().map(|(_, row)| row[0].as_str()).collect::<Vec<_>>(), ["Renée", "Kim"]);
         for bytes in [
             table(",").into_bytes(),
@@ -268,7 +268,7 @@ mod tests {
             assert_eq!(sheet(&bytes).unwrap().rows[1].1, expected.rows[1].1);
         }
         let titled = sheet(format!("People of the department\r\n\r\n{}", table(",")).as_bytes()).unwrap();
-        assert_eq!((titled.head, titled.rows[0].0), (expected.head, 4));
+        assert_eq!((titled.header, titled.rows[0].0), (expected.header, 4));
     }
 
     #[test]
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn column_names_match_in_any_spelling() {
-        let head = sheet(b"Name;E-mail Address;Tokens per Day;RPS\nKim;k@x.org;5;1\n").unwrap().head;
+        let head = sheet(b"Name;E-mail Address;Tokens per Day;RPS\nKim;k@x.org;5;1\n").unwrap().header;
         assert_eq!(head, ["name", "email", "tokens_per_day", "rps"]);
     }
 

@@ -231,7 +231,7 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
     }
     let key = text.trim();
     if key.is_empty() {
-        return Err(Failure::Refused("The provider API key is empty. Nothing was changed.".to_owned()));
+        return Err(Failure::Rejected("The provider API key is empty. Nothing was changed.".to_owned()));
     }
     Ok(key.to_owned())
 }

@@ -91,18 +91,18 @@ fn request_uri<R>(request: &Request<R>) -> String {
 #[derive(Debug)]
 pub(crate) struct Admin {
     routes: Router,
-    known: std::sync::Arc<FallbackCache>,
+    cache: std::sync::Arc<FallbackCache>,
     bearer: String,
     /// The request's origin, under which rejected sign-ins are recorded.
     caller: Caller,
     /// The messages about data that could not be fetched.
-    troubles: Mutex<Vec<String>>,
-    is_out: Mutex<bool>,
+    notices: Mutex<Vec<String>>,
+    is_signed_out: Mutex<bool>,
 }
 
 impl Admin {
     pub(crate) fn new(routes: Router, known: std::sync::Arc<FallbackCache>, bearer: String, caller: Caller) -> Self {
-        Self { routes, known, bearer, caller, troubles: Mutex::default(), is_out: Mutex::default() }
+        Self { routes, cache: known, bearer, caller, notices: Mutex::default(), is_signed_out: Mutex::default() }
     }
 
     /// Sends a request to an absolute path and returns the raw response.
@@ -170,7 +170,7 @@ impl Admin {
             Err(ConsoleError { status: StatusCode::GATEWAY_TIMEOUT, message })
         });
         let cache_key = (self.bearer.clone(), uri);
-        let cache = || self.known.0.lock();
+        let cache = || self.cache.0.lock();
         match result {
             Ok(body) => {
                 if body.len() <= CACHED_BYTES_MAX {
@@ -188,7 +188,7 @@ impl Admin {
                 Ok(body)
             }
             Err(error) => {
-                *self.is_out.lock() |= error.status == StatusCode::UNAUTHORIZED;
+                *self.is_signed_out.lock() |= error.status == StatusCode::UNAUTHORIZED;
                 Err(error)
             }
         }
@@ -200,7 +200,7 @@ impl Admin {
     }
 
     fn add_notice(&self, notice: String) {
-        let mut notices = self.troubles.lock();
+        let mut notices = self.notices.lock();
         if !notices.contains(&notice) {
             notices.push(notice);
         }
@@ -208,12 +208,12 @@ impl Admin {
 
     /// Returns the messages about data that could not be fetched.
     pub(crate) fn notices(&self) -> Vec<String> {
-        self.troubles.lock().clone()
+        self.notices.lock().clone()
     }
 
     /// Returns whether the key was rejected because it was revoked or rotated.
     pub(crate) fn is_signed_out(&self) -> bool {
-        *self.is_out.lock()
+        *self.is_signed_out.lock()
     }
 }
 

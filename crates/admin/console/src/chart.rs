@@ -36,9 +36,9 @@ pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) size: u64,
     /// The formatted value of `size`.
-    pub(crate) said: String,
+    pub(crate) formatted_size: String,
     /// The URL that the column links to.
-    pub(crate) address: String,
+    pub(crate) url: String,
 }
 
 /// Renders columns in chronological order. The chart is hidden from screen readers, because an adjacent table has the
@@ -47,12 +47,12 @@ pub(crate) fn columns(all: &[Column]) -> Markup {
     let (Some(first), Some(last)) = (all.first(), all.last()) else { return html! {} };
     let Some(highest) = all.iter().filter(|one| one.size > 0).max_by_key(|one| one.size) else { return html! {} };
     html! { div.columns aria-hidden="true" {
-        p.small { (highest.said) }
+        p.small { (highest.formatted_size) }
         svg viewBox=(format!("0 0 {} 100", all.len() * 10)) preserveAspectRatio="none" {
             @for (place, one) in all.iter().enumerate().filter(|(_, one)| one.size > 0) {
                 @let height = (one.size as f64 * 100.0 / highest.size as f64).max(1.0);
-                a href=(one.address) tabindex="-1" {
-                    title { (one.name) ": " (one.said) }
+                a href=(one.url) tabindex="-1" {
+                    title { (one.name) ": " (one.formatted_size) }
                     rect.ground x=(place * 10) width="10" height="100" {}
                     rect.fine x=(place * 10 + 1) y=(format!("{:.1}", 100.0 - height)) width="8" height=(format!("{height:.1}")) {}
                 }

@@ -107,7 +107,7 @@ async function play(form) {
         answer.textContent += part.choices?.[0]?.delta?.content ?? part.error?.message ?? '';
       }
     }
-  } catch (error) { answer.textContent += ` (broken off: ${error.message})`; }
+  } catch (error) { answer.textContent += ` (interrupted: ${error.message})`; }
   finally { button.disabled = false; }
 }
 

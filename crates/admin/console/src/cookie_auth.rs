@@ -193,7 +193,7 @@ pub(crate) async fn sign_in(
             _ => {}
         }
     }
-    let admin = Admin::new(console.routes.clone(), console.known.clone(), form.key.clone(), caller);
+    let admin = Admin::new(console.routes.clone(), console.cache.clone(), form.key.clone(), caller);
     let to = safe_redirect(&form.to);
     match admin.call(me::GET.request()).await {
         Ok(me) => {
@@ -204,13 +204,13 @@ pub(crate) async fn sign_in(
             let key_name = me.key.as_ref().map_or("", |key| &key.name);
             let account = me.user.value().map_or_else(|| format!("key {key_name}"), |user| format!("user {user}"));
             if role.is_some()
-                && let Err(wait_s) = console.sign_ins.count(account, boot_us())
+                && let Err(wait_s) = console.sign_in_limit.count(account, boot_us())
             {
                 let message = format!("You have signed in too often. Try again in {} min.", wait_s.div_ceil(60));
                 let page = render_sign_in(&console, to, Some(&message), StatusCode::TOO_MANY_REQUESTS).await;
                 return ([(RETRY_AFTER, wait_s.to_string())], page).into_response();
             }
-            console.door.start_session(&form.key, role, is_https, to)
+            console.auth.start_session(&form.key, role, is_https, to)
         }
         Err(ConsoleError { status: StatusCode::UNAUTHORIZED, .. }) => {
             render_sign_in(&console, to, Some("This key is not valid."), StatusCode::UNAUTHORIZED).await
@@ -236,9 +236,9 @@ pub(crate) async fn sign_in_with_link(
     headers: HeaderMap,
     Path(ticket): Path<String>,
 ) -> Response {
-    match decrypt_ticket(&console.door.links, &ticket) {
+    match decrypt_ticket(&console.auth.links, &ticket) {
         Some(SessionTicket { bearer, role, .. }) => {
-            console.door.start_session(&bearer, role.as_deref(), is_https(&headers), "/console")
+            console.auth.start_session(&bearer, role.as_deref(), is_https(&headers), "/console")
         }
         None => render_sign_in(&console, "/console", Some("This link has expired."), StatusCode::UNAUTHORIZED).await,
     }

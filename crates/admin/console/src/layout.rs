@@ -11,29 +11,29 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub(crate) struct Page {
     pub(crate) title: String,
     /// The filter controls above the live part.
-    above: Markup,
+    header: Markup,
     pub(crate) live: Markup,
-    pub(crate) still: Markup,
+    pub(crate) static_part: Markup,
     /// The refresh interval in seconds, or 0 for no refresh.
-    pub(crate) every_s: u64,
+    pub(crate) refresh_interval_s: u64,
 }
 
 impl Page {
     pub(crate) fn new(title: &str, live: Markup) -> Self {
         let nothing = || PreEscaped(String::new());
-        Self { title: title.to_owned(), above: nothing(), live, still: nothing(), every_s: 2 }
+        Self { title: title.to_owned(), header: nothing(), live, static_part: nothing(), refresh_interval_s: 2 }
     }
 
     pub(crate) fn with_header(self, above: Markup) -> Self {
-        Self { above, ..self }
+        Self { header: above, ..self }
     }
 
     pub(crate) fn with_static(self, static_part: Markup) -> Self {
-        Self { still: static_part, ..self }
+        Self { static_part, ..self }
     }
 
     pub(crate) fn refresh_every(self, every_s: u64) -> Self {
-        Self { every_s, ..self }
+        Self { refresh_interval_s: every_s, ..self }
     }
 
     /// Renders the live part, with notices about data that could not be fetched.
@@ -84,7 +84,7 @@ pub(crate) fn bare_page(title: &str, body: &Markup) -> Html<String> {
 }
 
 pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
-    let current_path = view.parts.first().map_or("", String::as_str);
+    let current_path = view.segments.first().map_or("", String::as_str);
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         nav aria-label="Pages" {
@@ -104,9 +104,9 @@ pub(crate) fn full_page(view: &View, page: Page) -> Html<String> {
         main #main data-time-zone=(view.calendar.name()) {
             h1 { (page.title) }
             p #lost role="status" hidden { "This node is not responding. The data below may be out of date. The page will refresh automatically." }
-            (page.above)
-            div #live data-live=[(page.every_s > 0).then_some(page.every_s)] { (page.render_live(view)) }
-            (page.still)
+            (page.header)
+            div #live data-live=[(page.refresh_interval_s > 0).then_some(page.refresh_interval_s)] { (page.render_live(view)) }
+            (page.static_part)
         }
     };
     document(&page.title, &body)
@@ -163,7 +163,7 @@ pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     html! {
         form method="post" action="/console/call" {
             input type="hidden" name="_call" value=(call);
-            input type="hidden" name="_back" value=(view.address());
+            input type="hidden" name="_back" value=(view.url());
             (fields)
             output role="alert" {}
         }

@@ -70,9 +70,9 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
     routes: Router,
-    door: Arc<CookieAuth>,
-    known: Arc<FallbackCache>,
-    sign_ins: Arc<sign_in_limit::SignInLimit>,
+    auth: Arc<CookieAuth>,
+    cache: Arc<FallbackCache>,
+    sign_in_limit: Arc<sign_in_limit::SignInLimit>,
     calendar: Calendar,
 }
 
@@ -85,7 +85,8 @@ pub(crate) struct Caller(Extensions);
 /// `C` is the request extension from which the admin routes learn a request's origin. Times are shown in the calendar's
 /// time zone.
 pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, auth: CookieAuth, calendar: Calendar) -> Router {
-    let console = Console { routes, door: Arc::new(auth), known: Arc::default(), sign_ins: Arc::default(), calendar };
+    let console =
+        Console { routes, auth: Arc::new(auth), cache: Arc::default(), sign_in_limit: Arc::default(), calendar };
     Router::new()
         .route("/console", get(serve_page))
         .route("/console/", get(serve_page))
@@ -131,7 +132,7 @@ async fn security_middleware<C: Clone + Send + Sync + 'static>(mut request: Requ
 async fn serve_page(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, role)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
     let view = View::new(admin, role, request.uri(), console.calendar.clone());
-    if view.parts.is_empty() && !view.offers_page("") {
+    if view.segments.is_empty() && !view.offers_page("") {
         return Redirect::to(&format!("/console/{}", view.menu().next().map_or("me", |(path, _)| path)))
             .into_response();
     }
@@ -152,7 +153,7 @@ async fn serve_page(State(console): State<Console>, request: Request) -> Respons
 
 /// Renders the page for the view's path.
 pub(crate) async fn page(view: &View) -> Result<Page, ConsoleError> {
-    let parts: Vec<&str> = view.parts.iter().map(String::as_str).collect();
+    let parts: Vec<&str> = view.segments.iter().map(String::as_str).collect();
     match parts[..] {
         [] => Ok(overview::page(view).await),
         ["people"] => Ok(users::page(view).await),
@@ -201,9 +202,9 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
 impl Console {
     /// Returns an admin client for the signed-in user, and the user's role.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
-        let ticket = self.door.session(request.headers())?;
+        let ticket = self.auth.session(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
         caller.0.insert(ticket.session);
-        Some((Admin::new(self.routes.clone(), self.known.clone(), ticket.bearer, caller), ticket.role))
+        Some((Admin::new(self.routes.clone(), self.cache.clone(), ticket.bearer, caller), ticket.role))
     }
 }

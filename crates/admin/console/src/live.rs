@@ -20,7 +20,7 @@ pub(crate) fn event(
     let mut hasher = DefaultHasher::new();
     now.hash(&mut hasher);
     let id = format!("{:x}", hasher.finish());
-    let event = Event::default().retry(Duration::from_secs(page.every_s));
+    let event = Event::default().retry(Duration::from_secs(page.refresh_interval_s));
     let event = if id.as_bytes() == last_seen {
         event.comment("as it was")
     } else {

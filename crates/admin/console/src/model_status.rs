@@ -13,11 +13,15 @@ use admin_api::spend::usage::{self, ListUsageQuery, UsageRecordList};
 use maud::{Markup, html};
 
 /// The number of recent attempts that the queue times are computed from.
-const LAST_CALLS: u64 = 200;
+const RECENT_ATTEMPTS: u64 = 200;
 
 pub(crate) async fn section(view: &View, name: &str, model_targets: &[ModelTarget]) -> Markup {
-    let latest =
-        ListUsageQuery { latest: true, limit: Some(LAST_CALLS), model: Some(name.to_owned()), ..Default::default() };
+    let latest = ListUsageQuery {
+        latest: true,
+        limit: Some(RECENT_ATTEMPTS),
+        model: Some(name.to_owned()),
+        ..Default::default()
+    };
     let (pool, circuits, activity, records) = tokio::join!(
         view.admin.fetch(pools::GET.with_query(&ModelLimitsQuery { stale: true }).at(name)),
         view.admin.get(circuits::LIST.request()),

@@ -75,7 +75,7 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
     let parameters: Vec<String> =
         parameters.into_iter().map(|(name, value)| format!("{name}={}", url_segment(value))).collect();
     let sign = if endpoint.contains('?') { '&' } else { '?' };
-    let encrypted = console.door.encrypt(&json!(pending).to_string());
+    let encrypted = console.auth.encrypt(&json!(pending).to_string());
     let secure = if address.starts_with("https:") { "; Secure" } else { "" };
     // Use `SameSite=Lax`, because the browser returns from another site.
     let cookie =
@@ -113,12 +113,12 @@ pub(crate) async fn callback(
     let PendingSignIn { issuer, verifier, redirect_uri, nonce, to, .. } = pending;
     let is_https = redirect_uri.starts_with("https:");
     let body = SignInRequest { issuer, code, verifier, redirect_uri, nonce };
-    let anonymous = crate::admin::Admin::new(console.routes.clone(), console.known.clone(), String::new(), caller);
+    let anonymous = crate::admin::Admin::new(console.routes.clone(), console.cache.clone(), String::new(), caller);
     match anonymous.call(sign_in::SIGN_IN.with_body(&body)).await {
         Ok(session) => {
             // A member of several teams first sees which team pays, and can change it there.
             let to = if to == "/console" && session.teams.len() > 1 { "/console/me" } else { &to };
-            console.door.start_session(&session.key, Some(&session.role), is_https, to)
+            console.auth.start_session(&session.key, Some(&session.role), is_https, to)
         }
         Err(error) => cookie_auth::page(&console, &request, Some(&error.message)).await,
     }
@@ -127,14 +127,14 @@ pub(crate) async fn callback(
 fn read_cookie(console: &Console, headers: &HeaderMap) -> Option<PendingSignIn> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(';'));
     let mut ours = cookies.filter_map(|one| one.trim().split_once('=')).filter(|(name, _)| *name == COOKIE_NAME);
-    ours.find_map(|(_, encrypted)| serde_json::from_str(&console.door.decrypt(encrypted)?).ok())
+    ours.find_map(|(_, encrypted)| serde_json::from_str(&console.auth.decrypt(encrypted)?).ok())
 }
 
 impl Console {
     /// Returns the identity providers that users can sign in with.
     pub(crate) async fn issuers(&self) -> Vec<IdentityProvider> {
         let anonymous =
-            crate::admin::Admin::new(self.routes.clone(), self.known.clone(), String::new(), Caller::default());
+            crate::admin::Admin::new(self.routes.clone(), self.cache.clone(), String::new(), Caller::default());
         anonymous.call(sign_in::LIST_PROVIDERS.request()).await.unwrap_or_default().issuers
     }
 }

@@ -199,8 +199,8 @@ fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) ->
         Column {
             name: day.strftime(if by == "month" { "%Y-%m" } else { "%Y-%m-%d" }).to_string(),
             size,
-            said: if is_money { money(size) } else { format!("{} tokens", count(size)) },
-            address: group.and_then(|group| drill_down_url(view, by, group)).unwrap_or_default(),
+            formatted_size: if is_money { money(size) } else { format!("{} tokens", count(size)) },
+            url: group.and_then(|group| drill_down_url(view, by, group)).unwrap_or_default(),
         }
     };
     let mut columns: Vec<Column> = days.take(ROWS_MAX).map(column).collect();

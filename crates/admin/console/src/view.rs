@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(crate) struct View {
     pub(crate) admin: Admin,
     /// The path segments after `/console`, without the query string.
-    pub(crate) parts: Vec<String>,
+    pub(crate) segments: Vec<String>,
     query: BTreeMap<String, String>,
     /// The user's role, or `None` for the configured admin key.
     role: Option<String>,
@@ -39,7 +39,7 @@ impl View {
         let parts = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
         let pairs = base::query::pairs(uri.query().unwrap_or_default());
         let query = pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned()));
-        Self { admin, parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
+        Self { admin, segments: parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
     }
 
     /// Returns the menu entries that the user can use.
@@ -98,13 +98,13 @@ impl View {
     }
 
     /// Returns the URL of this page.
-    pub(crate) fn address(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         self.url_with(&[])
     }
 
     /// Returns the URL of this page with changed query parameters. Empty parameters are omitted.
     pub(crate) fn url_with(&self, changes: &[(&str, &str)]) -> String {
-        let path: String = self.parts.iter().map(|one| format!("/{}", url_segment(one))).collect();
+        let path: String = self.segments.iter().map(|one| format!("/{}", url_segment(one))).collect();
         format!("/console{path}{}", self.query_with(changes))
     }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct FastPathQuotas {
     tenants: Vec<Tenant>,
-    places: BTreeMap<Scope, usize>,
+    tenant_indexes: BTreeMap<Scope, usize>,
     /// The number of tenants that have been handed over to the ledger.
     pub(crate) handed_over: u64,
 }
@@ -21,19 +21,19 @@ pub(crate) struct FastPathQuotas {
 struct Tenant {
     limits: TenantLimits,
     quotas: Vec<Quota>,
-    is_far: bool,
+    is_on_fast_path: bool,
 }
 
 #[derive(Debug)]
 struct Quota {
     kind: QuotaKind,
-    half: u64,
+    half_limit: u64,
     window: u64,
     /// The usage in `window` before the run, which the ledger already has. `run_usage` is the usage during the run.
-    before: u64,
-    since: u64,
+    prior_usage: u64,
+    run_usage: u64,
     /// The worst-case usage that waiting and running requests have reserved.
-    held: u64,
+    reserved: u64,
 }
 
 impl FastPathQuotas {
@@ -41,26 +41,32 @@ impl FastPathQuotas {
     pub(crate) fn add(&mut self, limits: &TenantLimits) {
         let has_others = limits.concurrent.is_some() || limits.rates().iter().any(Option::is_some);
         let slides = limits.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
-        if has_others || slides || self.places.contains_key(&limits.scope) {
+        if has_others || slides || self.tenant_indexes.contains_key(&limits.scope) {
             return;
         }
-        let quota =
-            |(kind, max): (QuotaKind, u64)| Quota { kind, half: max / 2, window: 0, before: 0, since: 0, held: 0 };
+        let quota = |(kind, max): (QuotaKind, u64)| Quota {
+            kind,
+            half_limit: max / 2,
+            window: 0,
+            prior_usage: 0,
+            run_usage: 0,
+            reserved: 0,
+        };
         let quotas = limits.quotas.iter().map(|(kind, limit)| quota((kind, limit.most))).collect();
-        self.places.insert(limits.scope, self.tenants.len());
-        self.tenants.push(Tenant { limits: *limits, quotas, is_far: true });
+        self.tenant_indexes.insert(limits.scope, self.tenants.len());
+        self.tenants.push(Tenant { limits: *limits, quotas, is_on_fast_path: true });
     }
 
     pub(crate) fn add_prior_usage(&mut self, prior: &PriorUsage) {
         let Some(index) = self.tenant_index(prior.limits.scope) else { return };
         for quota in self.tenants[index].quotas.iter_mut().filter(|quota| quota.kind == prior.kind) {
-            (quota.window, quota.before) = (prior.window, prior.used);
+            (quota.window, quota.prior_usage) = (prior.window, prior.used);
         }
     }
 
     /// Returns the index of a tenant that is tracked here instead of in the ledger.
     pub(crate) fn tenant_index(&self, scope: Scope) -> Option<usize> {
-        self.places.get(&scope).copied().filter(|index| self.tenants[*index].is_far)
+        self.tenant_indexes.get(&scope).copied().filter(|index| self.tenants[*index].is_on_fast_path)
     }
 
     /// Hands over the tenants in `indexes` for which a request of size `max_usage` would exceed half of a quota.
@@ -70,11 +76,16 @@ impl FastPathQuotas {
         for &index in indexes {
             let tenant = &mut self.tenants[index];
             tenant.roll_windows(windows);
-            let taken =
-                |quota: &Quota| [quota.before, quota.since, quota.held].into_iter().fold(0, u64::saturating_add);
-            if tenant.quotas.iter().any(|quota| taken(quota).saturating_add(quota.kind.units(max_usage)) > quota.half) {
-                (tenant.is_far, self.handed_over) = (false, self.handed_over + 1);
-                ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.since)));
+            let taken = |quota: &Quota| {
+                [quota.prior_usage, quota.run_usage, quota.reserved].into_iter().fold(0, u64::saturating_add)
+            };
+            if tenant
+                .quotas
+                .iter()
+                .any(|quota| taken(quota).saturating_add(quota.kind.units(max_usage)) > quota.half_limit)
+            {
+                (tenant.is_on_fast_path, self.handed_over) = (false, self.handed_over + 1);
+                ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.run_usage)));
             }
         }
         ops
@@ -87,7 +98,7 @@ impl FastPathQuotas {
             self.tenants[index]
                 .quotas
                 .iter_mut()
-                .for_each(|quota| quota.held = op(quota.held, quota.kind.units(max_usage)));
+                .for_each(|quota| quota.reserved = op(quota.reserved, quota.kind.units(max_usage)));
         }
     }
 
@@ -97,12 +108,12 @@ impl FastPathQuotas {
         let mut ops = Vec::new();
         for &index in indexes {
             let tenant = &mut self.tenants[index];
-            if tenant.is_far {
+            if tenant.is_on_fast_path {
                 tenant.roll_windows(windows);
                 tenant
                     .quotas
                     .iter_mut()
-                    .for_each(|quota| quota.since = quota.since.saturating_add(quota.kind.units(used)));
+                    .for_each(|quota| quota.run_usage = quota.run_usage.saturating_add(quota.kind.units(used)));
             } else {
                 ops.extend(tenant.quotas.iter().map(|quota| tenant.charge(quota.kind, quota.kind.units(used))));
             }
@@ -115,7 +126,7 @@ impl Tenant {
     fn roll_windows(&mut self, windows: Windows) {
         let local_windows = self.limits.windows(windows);
         for quota in self.quotas.iter_mut().filter(|quota| quota.window != local_windows.get(quota.kind)) {
-            (quota.window, quota.before, quota.since) = (local_windows.get(quota.kind), 0, 0);
+            (quota.window, quota.prior_usage, quota.run_usage) = (local_windows.get(quota.kind), 0, 0);
         }
     }
 

@@ -22,13 +22,13 @@ pub struct LimitEffects {
     pub limits: Vec<LimitUse>,
     /// For each pair of keys, the number of times that a request of the second key started or finished while the first
     /// key was waiting for the same model.
-    pub behind: BTreeMap<(Scope, Scope), u64>,
-    places: BTreeMap<(ReachedLimitOwner, u8), usize>,
+    pub waited_behind: BTreeMap<(Scope, Scope), u64>,
+    limit_indexes: BTreeMap<(ReachedLimitOwner, u8), usize>,
     /// For each stream, its key, its pool and the indexes of its limits.
     streams: Vec<(Scope, PoolId, Vec<usize>)>,
     /// For each pool and key, the number of waiting requests and the time since which the key has been waiting.
     waiting: BTreeMap<PoolId, BTreeMap<Scope, (u64, u64)>>,
-    moves: u64,
+    contention_events: u64,
 }
 
 /// The usage and effects of one limit.
@@ -40,25 +40,25 @@ pub struct LimitUse {
     /// limit.
     pub peak: u64,
     /// The number of requests that the limit rejected.
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of requests that waited for the limit and were then served.
     pub waited: u64,
     /// The total wait time of the served requests.
     pub wait_us: u64,
     /// The number of days on which the limit rejected or delayed a request.
-    pub days_bound: u64,
+    pub days_hit: u64,
     /// The number of days on which the limit applied to any request.
     pub days_used: u64,
     last_days: [u64; 2],
     clock: Option<LocalClock>,
     window: u64,
-    taken: u64,
+    window_usage: u64,
 }
 
 impl LimitUse {
     /// Returns the peak usage as a percentage of the limit.
     pub fn peak_percent(&self) -> u64 {
-        let max = u128::from(self.limit.most);
+        let max = u128::from(self.limit.max);
         let per_us = u128::from(self.limit.per_us);
         let max = (max * u128::from(MINUTE_US)).checked_div(per_us).unwrap_or(max);
         u64::try_from((u128::from(self.peak) * 100).div_ceil(max.max(1))).unwrap_or(u64::MAX)
@@ -66,13 +66,13 @@ impl LimitUse {
 
     fn record_day(&mut self, day: u64, was_hit: bool) {
         self.days_used += u64::from(std::mem::replace(&mut self.last_days[0], day) != day);
-        self.days_bound += u64::from(was_hit && std::mem::replace(&mut self.last_days[1], day) != day);
+        self.days_hit += u64::from(was_hit && std::mem::replace(&mut self.last_days[1], day) != day);
     }
 
     fn record_usage(&mut self, window: u64, amount: u64) {
-        let before = if std::mem::replace(&mut self.window, window) == window { self.taken } else { 0 };
-        self.taken = before.saturating_add(amount);
-        self.peak = self.peak.max(self.taken);
+        let before = if std::mem::replace(&mut self.window, window) == window { self.window_usage } else { 0 };
+        self.window_usage = before.saturating_add(amount);
+        self.peak = self.peak.max(self.window_usage);
     }
 
     fn quota_window(&self, kind: QuotaKind, windows: Windows) -> u64 {
@@ -92,15 +92,15 @@ impl LimitEffects {
             let quotas = limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, _)| kind.dimension());
             for dimension in RATES.into_iter().chain([Dimension::Concurrent]).chain(quotas) {
                 let mut limit = ReachedLimit::for_tenant(limits, dimension);
-                limit.of = owner.clone();
-                if limit.most > 0 {
+                limit.owner = owner.clone();
+                if limit.max > 0 {
                     indexes.push(self.limit_index(limit, limits.clock));
                 }
             }
         }
-        for before in &stream.used_before {
+        for before in &stream.prior_usage {
             if let Some(index) =
-                self.places.get(&(before.limits.scope.into(), dimension_number(before.kind.dimension())))
+                self.limit_indexes.get(&(before.limits.scope.into(), dimension_number(before.kind.dimension())))
             {
                 self.limits[*index].record_usage(before.window, before.used);
             }
@@ -109,19 +109,19 @@ impl LimitEffects {
     }
 
     fn limit_index(&mut self, limit: ReachedLimit, clock: Option<LocalClock>) -> usize {
-        *self.places.entry((limit.of.clone(), dimension_number(limit.dimension()))).or_insert_with(|| {
+        *self.limit_indexes.entry((limit.owner.clone(), dimension_number(limit.dimension()))).or_insert_with(|| {
             self.limits.push(LimitUse {
                 limit,
                 peak: 0,
-                refused: 0,
+                rejected: 0,
                 waited: 0,
                 wait_us: 0,
-                days_bound: 0,
+                days_hit: 0,
                 days_used: 0,
                 last_days: [0; 2],
                 clock,
                 window: 0,
-                taken: 0,
+                window_usage: 0,
             });
             self.limits.len() - 1
         })
@@ -131,7 +131,7 @@ impl LimitEffects {
         for index in &self.streams[arrival.stream].2 {
             let usage = &mut self.limits[*index];
             match usage.limit.dimension() {
-                Dimension::Quota(_) if !arrival.is_inside => {}
+                Dimension::Quota(_) if !arrival.is_in_period => {}
                 Dimension::Concurrent => usage.record_usage(0, 1),
                 Dimension::Quota(kind) => {
                     usage.record_usage(usage.quota_window(kind, windows), kind.units(arrival.used))
@@ -140,7 +140,7 @@ impl LimitEffects {
                     usage.record_usage(now_us / MINUTE_US, arrival.used.rates(1)[usize::from(dimension_number(rate))])
                 }
             }
-            if arrival.is_inside {
+            if arrival.is_in_period {
                 usage.record_day(windows.day, false);
             }
         }
@@ -150,7 +150,7 @@ impl LimitEffects {
     pub(crate) fn record_finished(&mut self, stream: usize, now_us: u64) {
         for index in &self.streams[stream].2 {
             let usage = &mut self.limits[*index];
-            usage.taken -= u64::from(usage.limit.dimension() == Dimension::Concurrent);
+            usage.window_usage -= u64::from(usage.limit.dimension() == Dimension::Concurrent);
         }
         self.record_contention(stream, now_us);
     }
@@ -167,7 +167,7 @@ impl LimitEffects {
         let usage = &mut self.limits[index];
         match wait_us {
             Some(wait_us) => (usage.waited, usage.wait_us) = (usage.waited + 1, usage.wait_us.saturating_add(wait_us)),
-            None => usage.refused += 1,
+            None => usage.rejected += 1,
         }
         usage.record_day(day, true);
     }
@@ -192,10 +192,10 @@ impl LimitEffects {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };
         let every = (keys.len() as u64).div_ceil(KEYS_PER_REQUEST);
-        self.moves += 1;
-        if self.moves.is_multiple_of(every) {
+        self.contention_events += 1;
+        if self.contention_events.is_multiple_of(every) {
             for (waiter, _) in keys.iter().filter(|(_, (_, since_us))| now_us > since_us + WAIT_THRESHOLD_US) {
-                *self.behind.entry((*waiter, key)).or_default() += every;
+                *self.waited_behind.entry((*waiter, key)).or_default() += every;
             }
         }
     }

@@ -17,7 +17,7 @@ pub(crate) struct Rounds {
     pub(crate) ends: Vec<(usize, u64)>,
     /// The admission time and the arrival time of each request that waited for a permit.
     pub(crate) grants: Vec<((usize, u64), u64)>,
-    known_us: Option<u64>,
+    last_estimate_us: Option<u64>,
 }
 
 impl Rounds {
@@ -37,17 +37,17 @@ impl Rounds {
         };
         let idle_us: Vec<u64> = self.grants.iter().filter_map(since_end).collect();
         if idle_us.len() >= SAMPLES_MIN {
-            self.known_us = Some(idle_us.iter().sum::<u64>() / idle_us.len() as u64);
+            self.last_estimate_us = Some(idle_us.iter().sum::<u64>() / idle_us.len() as u64);
             self.waits_us.clear();
         } else if self.waits_us.len() >= SAMPLES_MIN {
             // Use the lower quartile, because the slower requests also waited for the previous round.
             let quarter = self.waits_us.len() / 4;
-            self.known_us = Some((*self.waits_us.select_nth_unstable(quarter).1).min(ROUND_US_MAX));
+            self.last_estimate_us = Some((*self.waits_us.select_nth_unstable(quarter).1).min(ROUND_US_MAX));
             self.waits_us.clear();
         }
         self.ends.clear();
         self.grants.clear();
-        self.known_us.unwrap_or(DEFAULT_ROUND_US)
+        self.last_estimate_us.unwrap_or(DEFAULT_ROUND_US)
     }
 }
 

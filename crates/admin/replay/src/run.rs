@@ -20,9 +20,9 @@ const RECHECK_INTERVAL_US: u64 = 50_000;
 /// The state of one replay.
 #[derive(Debug)]
 pub struct Run {
-    group: SimulatedCluster,
-    seats: Vec<EffectiveLimits>,
-    far: FastPathQuotas,
+    cluster: SimulatedCluster,
+    streams: Vec<EffectiveLimits>,
+    fast_path: FastPathQuotas,
     waiting: BTreeMap<WaitId, Box<PendingRequest>>,
     /// The number of waiting requests by node, pool and priority.
     depths: BTreeMap<(u64, PoolId, u8), usize>,
@@ -30,7 +30,7 @@ pub struct Run {
     timers: BTreeMap<(u64, u64), Timer>,
     next_timer: u64,
     tallies: Vec<Tally>,
-    bindings: Option<LimitEffects>,
+    limit_effects: Option<LimitEffects>,
 }
 
 /// The results of a run.
@@ -39,19 +39,19 @@ pub struct ReplayResult {
     /// The outcomes for each stream.
     pub tallies: Vec<Tally>,
     /// The effects of the limits, if the run tracked them.
-    pub bindings: Option<LimitEffects>,
+    pub limit_effects: Option<LimitEffects>,
 }
 
 /// A stream's base limits and effective limits, cached for one version of the schedules and one count of tenants handed
 /// over to the ledger.
 #[derive(Debug)]
 struct EffectiveLimits {
-    party: StreamLimits,
+    base: StreamLimits,
     pool: PoolId,
     versions: Option<(u64, u64)>,
     tenants: Tenants,
     /// The indexes of the stream's remaining tenants, which [`FastPathQuotas`] tracks.
-    far: Rc<[usize]>,
+    fast_path_tenants: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
 
@@ -63,9 +63,9 @@ struct PendingRequest {
     spend: Spend,
     priority: u8,
     /// Whether the request has waited for quota that other requests had reserved.
-    was_held_up: bool,
+    waited_for_quota: bool,
     /// The tenants in [`FastPathQuotas`] that were omitted from the admission request.
-    far: Option<Rc<[usize]>>,
+    fast_path_tenants: Option<Rc<[usize]>>,
     /// The key of the request's timeout in `timers`.
     timer: (u64, u64),
 }
@@ -76,7 +76,7 @@ struct Call {
     used: Spend,
     stream: usize,
     /// The call's reservation in the quotas that are far from exhaustion.
-    far: Option<(Rc<[usize]>, Spend)>,
+    fast_path_reservation: Option<(Rc<[usize]>, Spend)>,
 }
 
 #[derive(Debug)]
@@ -86,7 +86,7 @@ enum Timer {
     /// A request reaches its maximum wait time.
     Timeout(WaitId),
     /// A request rechecks a quota.
-    Look(Box<PendingRequest>, Scope, QuotaKind),
+    RecheckQuota(Box<PendingRequest>, Scope, QuotaKind),
 }
 
 impl Run {
@@ -94,42 +94,44 @@ impl Run {
     /// effects of each limit.
     pub fn new(setup: Setup, start_us: u64, tracks_effects: bool) -> Self {
         Self {
-            group: SimulatedCluster::new(setup, start_us),
-            seats: Vec::new(),
-            far: FastPathQuotas::default(),
+            cluster: SimulatedCluster::new(setup, start_us),
+            streams: Vec::new(),
+            fast_path: FastPathQuotas::default(),
             waiting: BTreeMap::new(),
             depths: BTreeMap::new(),
             timers: BTreeMap::new(),
             next_timer: 0,
             tallies: Vec::new(),
-            bindings: tracks_effects.then(LimitEffects::default),
+            limit_effects: tracks_effects.then(LimitEffects::default),
         }
     }
 
     /// Registers the limits and priority of the next stream.
     pub fn add(&mut self, stream: StreamLimits) {
-        let pool = self.group.pool(&stream.pool, stream.pool_limits);
-        stream.tenants.iter().for_each(|tenant_limits| self.group.register_tenant(tenant_limits));
-        let is_timed = |scope| self.group.state.time_rules().effective_limits(scope).is_some();
-        for tenant_limits in
-            stream.tenants.iter().filter(|tenant_limits| self.group.setup.step_us > 0 && !is_timed(tenant_limits.scope))
+        let pool = self.cluster.pool(&stream.pool, stream.pool_limits);
+        stream.tenants.iter().for_each(|tenant_limits| self.cluster.register_tenant(tenant_limits));
+        let is_timed = |scope| self.cluster.state.time_rules().effective_limits(scope).is_some();
+        for tenant_limits in stream
+            .tenants
+            .iter()
+            .filter(|tenant_limits| self.cluster.setup.step_us > 0 && !is_timed(tenant_limits.scope))
         {
-            self.far.add(tenant_limits);
+            self.fast_path.add(tenant_limits);
         }
-        for before @ &PriorUsage { limits, kind, window, used } in &stream.used_before {
-            if limits.windows(self.group.state.windows()).get(kind) == window {
-                self.far.add_prior_usage(before);
+        for before @ &PriorUsage { limits, kind, window, used } in &stream.prior_usage {
+            if limits.windows(self.cluster.state.windows()).get(kind) == window {
+                self.fast_path.add_prior_usage(before);
                 let delta = i64::try_from(used).unwrap_or(i64::MAX);
-                self.group.apply(vec![Op::AdjustQuota { limits, kind, delta, by: "".into() }]);
+                self.cluster.apply(vec![Op::AdjustQuota { limits, kind, delta, by: "".into() }]);
             }
         }
-        self.bindings.iter_mut().for_each(|limit_effects| limit_effects.add(&stream, pool));
-        self.seats.push(EffectiveLimits {
-            party: stream,
+        self.limit_effects.iter_mut().for_each(|limit_effects| limit_effects.add(&stream, pool));
+        self.streams.push(EffectiveLimits {
+            base: stream,
             pool,
             versions: None,
             tenants: Tenants::default(),
-            far: Rc::default(),
+            fast_path_tenants: Rc::default(),
             priority: None,
         });
         self.tallies.push(Tally::default());
@@ -137,17 +139,17 @@ impl Run {
 
     /// Replays the next batch of arrivals. The limits of their streams must already have been added.
     pub fn replay_batch(&mut self, batch: &Batch) {
-        self.group.round_us = self.group.setup.guesses.round_us(batch.round_us);
+        self.cluster.round_us = self.cluster.setup.estimate_bias.round_us(batch.round_us);
         for arrival in &batch.arrivals {
             while self.step(arrival.at_us) {}
-            self.group.now_us = self.group.now_us.max(arrival.at_us);
+            self.cluster.now_us = self.cluster.now_us.max(arrival.at_us);
             let spend = arrival.size.reserved.into();
             self.request_admission(PendingRequest {
                 arrival: *arrival,
                 spend,
                 priority: 0,
-                was_held_up: false,
-                far: None,
+                waited_for_quota: false,
+                fast_path_tenants: None,
                 timer: (0, 0),
             });
         }
@@ -156,57 +158,58 @@ impl Run {
     /// Runs until every request has finished, and returns the results.
     pub fn finish(mut self) -> ReplayResult {
         while !self.timers.is_empty() && self.step(u64::MAX) {}
-        ReplayResult { tallies: self.tallies, bindings: self.bindings }
+        ReplayResult { tallies: self.tallies, limit_effects: self.limit_effects }
     }
 
     /// Processes the next event. Returns `false` without doing anything if that event is later than `until_us`.
     fn step(&mut self, until_us: u64) -> bool {
-        let cluster_due = self.group.next_us();
+        let cluster_due = self.cluster.next_us();
         let timer_due = self.timers.keys().next().map_or(u64::MAX, |timer| timer.0);
         if cluster_due.min(timer_due) > until_us {
             return false;
         }
-        self.group.now_us = self.group.now_us.max(cluster_due.min(timer_due));
+        self.cluster.now_us = self.cluster.now_us.max(cluster_due.min(timer_due));
         if cluster_due < timer_due {
-            self.group.step().into_iter().for_each(|(id, outcome)| self.handle_decision(id, outcome));
+            self.cluster.step().into_iter().for_each(|(id, outcome)| self.handle_decision(id, outcome));
             return true;
         }
         match self.timers.pop_first().map(|(_, timer)| timer) {
             Some(Timer::End(call)) => {
-                let Call { ticket, used, stream, far: fast_path } = *call;
+                let Call { ticket, used, stream, fast_path_reservation: fast_path } = *call;
                 fast_path.into_iter().for_each(|(fast_path, max_usage)| {
-                    self.far.adjust_reserved(&fast_path, max_usage, u64::saturating_sub)
+                    self.fast_path.adjust_reserved(&fast_path, max_usage, u64::saturating_sub)
                 });
-                self.group.holder.settle(ticket, used);
-                self.bindings
+                self.cluster.holder.settle(ticket, used);
+                self.limit_effects
                     .iter_mut()
-                    .for_each(|limit_effects| limit_effects.record_finished(stream, self.group.now_us));
+                    .for_each(|limit_effects| limit_effects.record_finished(stream, self.cluster.now_us));
             }
             Some(Timer::Timeout(id)) => {
-                self.group.holder.cancel_wait(id);
+                self.cluster.holder.cancel_wait(id);
                 self.stop_waiting(id).into_iter().for_each(|pending| self.reject_for_pool(&pending, None));
             }
-            Some(Timer::Look(pending, scope, kind)) => self.handle_shortfall(*pending, scope, kind),
+            Some(Timer::RecheckQuota(pending, scope, kind)) => self.handle_shortfall(*pending, scope, kind),
             None => {}
         }
-        self.group.send();
+        self.cluster.send();
         true
     }
 
     fn request_admission(&mut self, mut pending: PendingRequest) {
         let arrival = &pending.arrival;
-        let last = self.group.setup.order.levels.saturating_sub(1);
-        let stream = &mut self.seats[arrival.stream];
-        stream.refresh(&self.group, &self.far);
-        if arrival.is_inside && !stream.far.is_empty() {
-            self.group.apply_if_any(self.far.hand_over_to_ledger(
-                &stream.far,
+        let last = self.cluster.setup.policy_config.levels.saturating_sub(1);
+        let stream = &mut self.streams[arrival.stream];
+        stream.refresh(&self.cluster, &self.fast_path);
+        if arrival.is_in_period && !stream.fast_path_tenants.is_empty() {
+            self.cluster.apply_if_any(self.fast_path.hand_over_to_ledger(
+                &stream.fast_path_tenants,
                 pending.spend,
-                self.group.state.windows(),
+                self.cluster.state.windows(),
             ));
-            stream.refresh(&self.group, &self.far);
+            stream.refresh(&self.cluster, &self.fast_path);
         }
-        pending.far = (arrival.is_inside && !stream.far.is_empty()).then(|| stream.far.clone());
+        pending.fast_path_tenants =
+            (arrival.is_in_period && !stream.fast_path_tenants.is_empty()).then(|| stream.fast_path_tenants.clone());
         pending.priority = match Priority(arrival.priority) {
             Priority::BATCH => arrival.priority,
             _ => stream.priority.map_or(arrival.priority, |key| key.resolve(arrival.chosen_priority)).min(last),
@@ -216,52 +219,52 @@ impl Run {
             priority: Priority(pending.priority),
             spend: pending.spend,
             weight: arrival.size.prompt_tokens.saturating_add(pending.spend.output_tokens.saturating_mul(2)),
-            tenant: Some(stream.party.key),
+            tenant: Some(stream.base.key),
             // Earlier requests skip tenant limits, because the caller's earlier usage is supplied separately.
-            tenants: if arrival.is_inside { stream.tenants.clone() } else { Tenants::default() },
+            tenants: if arrival.is_in_period { stream.tenants.clone() } else { Tenants::default() },
             replica: None,
         };
-        let now = self.group.boot();
-        match self.group.holder.admit(now, &request) {
-            Decision::Go(ticket) => self.serve(&pending, ticket, false),
+        let now = self.cluster.boot();
+        match self.cluster.holder.admit(now, &request) {
+            Decision::Admit(ticket) => self.serve(&pending, ticket, false),
             Decision::Wait(id) => self.wait(id, pending, request.pool),
-            Decision::Never { dimension, .. } => self.reject_for_pool(&pending, Some(dimension)),
-            Decision::NoPool => self.reject_for_pool(&pending, None),
+            Decision::TooLarge { dimension, .. } => self.reject_for_pool(&pending, Some(dimension)),
+            Decision::UnknownPool => self.reject_for_pool(&pending, None),
         }
-        self.group.send();
+        self.cluster.send();
     }
 
     fn wait(&mut self, id: WaitId, mut pending: PendingRequest, pool: PoolId) {
         let depth = self.depths.entry((pending.arrival.node, pool, pending.priority)).or_default();
-        if *depth >= self.group.setup.queue_depth + self.group.behind {
-            self.group.holder.cancel_wait(id);
+        if *depth >= self.cluster.setup.queue_depth + self.cluster.expected_departures {
+            self.cluster.holder.cancel_wait(id);
             return self.reject_for_pool(&pending, None);
         }
         *depth += 1;
         pending
-            .far
+            .fast_path_tenants
             .iter()
-            .for_each(|fast_path| self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_add));
+            .for_each(|fast_path| self.fast_path.adjust_reserved(fast_path, pending.spend, u64::saturating_add));
         pending.timer =
             self.set_timer(pending.arrival.at_us.saturating_add(pending.arrival.wait_us_max), Timer::Timeout(id));
-        self.bindings
+        self.limit_effects
             .iter_mut()
-            .for_each(|limit_effects| limit_effects.start_waiting(pending.arrival.stream, self.group.now_us));
+            .for_each(|limit_effects| limit_effects.start_waiting(pending.arrival.stream, self.cluster.now_us));
         self.waiting.insert(id, Box::new(pending));
-        self.group.waiting = self.waiting.len();
+        self.cluster.waiting = self.waiting.len();
     }
 
     fn stop_waiting(&mut self, id: WaitId) -> Option<Box<PendingRequest>> {
         let pending = self.waiting.remove(&id)?;
-        self.group.waiting = self.waiting.len();
+        self.cluster.waiting = self.waiting.len();
         self.timers.remove(&pending.timer);
         pending
-            .far
+            .fast_path_tenants
             .iter()
-            .for_each(|fast_path| self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_sub));
-        let depth_key = (pending.arrival.node, self.seats[pending.arrival.stream].pool, pending.priority);
+            .for_each(|fast_path| self.fast_path.adjust_reserved(fast_path, pending.spend, u64::saturating_sub));
+        let depth_key = (pending.arrival.node, self.streams[pending.arrival.stream].pool, pending.priority);
         self.depths.entry(depth_key).and_modify(|depth| *depth -= 1);
-        self.bindings.iter_mut().for_each(|limit_effects| limit_effects.stop_waiting(pending.arrival.stream));
+        self.limit_effects.iter_mut().for_each(|limit_effects| limit_effects.stop_waiting(pending.arrival.stream));
         Some(pending)
     }
 
@@ -269,12 +272,12 @@ impl Run {
         let Some(pending) = self.stop_waiting(id) else { return };
         match outcome {
             WaitOutcome::Granted { ticket, position, .. } => self.serve(&pending, ticket, position.is_some()),
-            WaitOutcome::Refused { scope, dimension: Dimension::Quota(kind), .. }
+            WaitOutcome::Rejected { scope, dimension: Dimension::Quota(kind), .. }
                 if kind.unit() != QuotaUnit::Requests =>
             {
                 self.handle_shortfall(*pending, scope, kind);
             }
-            WaitOutcome::Refused { scope, dimension, .. } => self.reject(&pending, Some((scope.into(), dimension))),
+            WaitOutcome::Rejected { scope, dimension, .. } => self.reject(&pending, Some((scope.into(), dimension))),
         }
     }
 
@@ -282,17 +285,17 @@ impl Run {
     /// request reserves less, waits for running requests or is rejected.
     fn handle_shortfall(&mut self, mut pending: PendingRequest, scope: Scope, kind: QuotaKind) {
         let size = pending.arrival.size;
-        let now_us = self.group.now_us;
-        let limits = self.seats[pending.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
-        let headroom = limits.and_then(|limits| self.group.state.quota_headroom(limits, kind));
+        let now_us = self.cluster.now_us;
+        let limits = self.streams[pending.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
+        let headroom = limits.and_then(|limits| self.cluster.state.quota_headroom(limits, kind));
         let held = kind.units(pending.spend);
-        let needed = if kind.is_budget() { size.least_nano_usd } else { size.least_tokens };
+        let needed = if kind.is_budget() { size.min_nano_usd } else { size.min_tokens };
         let is_late = now_us >= pending.arrival.at_us.saturating_add(pending.arrival.wait_us_max);
         let Some(headroom) = headroom.filter(|headroom| needed <= headroom.unused && !is_late) else {
             return self.reject(&pending, Some((scope.into(), kind.dimension())));
         };
         let is_lower = needed < held && needed <= headroom.free();
-        if is_lower || pending.was_held_up && held <= headroom.free() {
+        if is_lower || pending.waited_for_quota && held <= headroom.free() {
             if is_lower && kind.is_budget() {
                 pending.spend.cost_nano_usd = needed;
             } else if is_lower {
@@ -304,47 +307,50 @@ impl Run {
         }
         self.set_timer(
             now_us + RECHECK_INTERVAL_US,
-            Timer::Look(Box::new(PendingRequest { was_held_up: true, ..pending }), scope, kind),
+            Timer::RecheckQuota(Box::new(PendingRequest { waited_for_quota: true, ..pending }), scope, kind),
         );
     }
 
     fn serve(&mut self, pending: &PendingRequest, ticket: Ticket, was_queued: bool) {
         let arrival = &pending.arrival;
-        let now_us = self.group.now_us;
-        let wait_us = if was_queued || pending.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
-        let (used, duration_us) =
-            self.group.setup.guesses.apply(arrival.used, arrival.took_us, arrival.leeway.unwrap_or_default());
-        if arrival.is_inside {
+        let now_us = self.cluster.now_us;
+        let wait_us = if was_queued || pending.waited_for_quota { now_us.saturating_sub(arrival.at_us) } else { 0 };
+        let (used, duration_us) = self.cluster.setup.estimate_bias.apply(
+            arrival.used,
+            arrival.duration_us,
+            arrival.error_margin.unwrap_or_default(),
+        );
+        if arrival.is_in_period {
             let tally = &mut self.tallies[arrival.stream];
             tally.charge(used);
-            tally.guessed += u64::from(arrival.leeway.is_some());
-            if arrival.is_first {
+            tally.estimated += u64::from(arrival.error_margin.is_some());
+            if arrival.is_first_attempt {
                 tally.count_served(wait_us);
                 let (permits, ..) = if was_queued {
-                    self.group.holder.pool_holdings(self.seats[arrival.stream].pool)
+                    self.cluster.holder.pool_holdings(self.streams[arrival.stream].pool)
                 } else {
                     (0, 0, 0)
                 };
-                tally.met_permits += u64::from(permits > 0);
+                tally.concurrency_limited += u64::from(permits > 0);
             }
         }
-        let limit = if was_queued && arrival.is_inside { self.blocking_limit(pending, None) } else { None };
-        if let Some(limit_effects) = &mut self.bindings {
-            let windows = self.group.state.windows();
+        let limit = if was_queued && arrival.is_in_period { self.blocking_limit(pending, None) } else { None };
+        if let Some(limit_effects) = &mut self.limit_effects {
+            let windows = self.cluster.state.windows();
             limit_effects.record_served(arrival, now_us, windows);
             limit.into_iter().for_each(|limit| limit_effects.record_limit_hit(limit, Some(wait_us), windows.day));
         }
         // Compensate for the leader learning of the call's end half a step late on average.
-        let duration_us = duration_us.saturating_sub(self.group.step_us() / 2);
-        if let Some(fast_path) = &pending.far {
-            self.far.adjust_reserved(fast_path, pending.spend, u64::saturating_add);
-            self.group.apply_if_any(self.far.charge(fast_path, used, self.group.state.windows()));
+        let duration_us = duration_us.saturating_sub(self.cluster.step_us() / 2);
+        if let Some(fast_path) = &pending.fast_path_tenants {
+            self.fast_path.adjust_reserved(fast_path, pending.spend, u64::saturating_add);
+            self.cluster.apply_if_any(self.fast_path.charge(fast_path, used, self.cluster.state.windows()));
         }
         let call = Call {
             ticket,
             used,
             stream: arrival.stream,
-            far: pending.far.clone().map(|fast_path| (fast_path, pending.spend)),
+            fast_path_reservation: pending.fast_path_tenants.clone().map(|fast_path| (fast_path, pending.spend)),
         };
         self.set_timer(now_us.saturating_add(duration_us), Timer::End(Box::new(call)));
     }
@@ -354,12 +360,12 @@ impl Run {
     }
 
     fn reject(&mut self, pending: &PendingRequest, limit: Option<(ReachedLimitOwner, Dimension)>) {
-        if pending.arrival.is_inside && pending.arrival.is_first {
+        if pending.arrival.is_in_period && pending.arrival.is_first_attempt {
             let tally = &mut self.tallies[pending.arrival.stream];
             tally.count_rejected();
-            tally.met_permits += u64::from(matches!(limit, Some((_, Dimension::Concurrent))));
-            if let (Some(limit_effects), Some(limit)) = (&mut self.bindings, limit) {
-                limit_effects.record_limit_hit(limit, None, self.group.state.windows().day);
+            tally.concurrency_limited += u64::from(matches!(limit, Some((_, Dimension::Concurrent))));
+            if let (Some(limit_effects), Some(limit)) = (&mut self.limit_effects, limit) {
+                limit_effects.record_limit_hit(limit, None, self.cluster.state.windows().day);
             }
         }
     }
@@ -370,9 +376,10 @@ impl Run {
         pending: &PendingRequest,
         dimension: Option<Dimension>,
     ) -> Option<(ReachedLimitOwner, Dimension)> {
-        self.bindings.as_ref()?;
-        let pool = self.group.state.pool(&self.seats[pending.arrival.stream].party.pool, self.group.state.stamp())?;
-        ReachedLimit::for_pool(&pool, dimension).map(|limit| (limit.of.clone(), limit.dimension()))
+        self.limit_effects.as_ref()?;
+        let pool =
+            self.cluster.state.pool(&self.streams[pending.arrival.stream].base.pool, self.cluster.state.stamp())?;
+        ReachedLimit::for_pool(&pool, dimension).map(|limit| (limit.owner.clone(), limit.dimension()))
     }
 
     fn set_timer(&mut self, at_us: u64, timer: Timer) -> (u64, u64) {
@@ -389,11 +396,12 @@ impl EffectiveLimits {
         let rules = cluster.state.time_rules();
         let versions = (rules.version(), fast_path.handed_over);
         if self.versions.replace(versions) != Some(versions) {
-            let effective = self.party.tenants.iter().map(|base| rules.effective_limits(base.scope).unwrap_or(*base));
+            let effective = self.base.tenants.iter().map(|base| rules.effective_limits(base.scope).unwrap_or(*base));
             let limited = effective.filter(|limits| !limits.is_unlimited());
-            self.far = limited.clone().filter_map(|limits| fast_path.tenant_index(limits.scope)).collect();
+            self.fast_path_tenants =
+                limited.clone().filter_map(|limits| fast_path.tenant_index(limits.scope)).collect();
             self.tenants = limited.filter(|limits| fast_path.tenant_index(limits.scope).is_none()).collect();
-            self.priority = self.party.priority.map(|priority| priority.with_rules(rules, self.party.key));
+            self.priority = self.base.priority.map(|priority| priority.with_rules(rules, self.base.key));
         }
     }
 }

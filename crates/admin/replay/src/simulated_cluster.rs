@@ -39,7 +39,7 @@ const REQUEST_US_MAX: u64 = 3_600_000_000;
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The leader's scheduling configuration.
-    pub order: Config,
+    pub policy_config: Config,
     /// The maximum number of waiting requests per node, pool and priority.
     pub queue_depth: usize,
     /// The schedules and their active hours.
@@ -52,7 +52,7 @@ pub struct Setup {
     /// These messages are most of the work of a run. The interval grows while many requests are waiting.
     pub step_us: u64,
     /// The assumption that is used for all uncertain values.
-    pub guesses: EstimateBias,
+    pub estimate_bias: EstimateBias,
 }
 
 /// The simulated cluster. Its times are on the wall clock of the recorded requests.
@@ -71,22 +71,22 @@ pub(crate) struct SimulatedCluster {
     pub(crate) waiting: usize,
     /// In a stepped run, the number of waiting requests that would have left the queue by the end of the step. It is
     /// estimated as the number decided after the previous step.
-    pub(crate) behind: usize,
+    pub(crate) expected_departures: usize,
     /// The contacts that the leader has not processed yet.
     contacts: Vec<NodeMessage>,
     /// The replies of the round in progress, which arrive at `replies_due_us`.
     replies: Vec<Reply>,
-    replied_us: u64,
+    replies_due_us: u64,
     /// In a stepped run, the time until which the node sends no messages.
-    silent_us: u64,
+    paused_until_us: u64,
     /// The earliest time at which the leader can start a round.
-    free_us: u64,
+    leader_free_us: u64,
     /// The time at which a round is due even without a message.
     wake_us: u64,
     /// The time of the node's next lease check.
-    look_us: u64,
+    lease_check_us: u64,
     /// The time of the next calendar check.
-    minute_us: u64,
+    calendar_check_us: u64,
     pools_version: u64,
 }
 
@@ -95,22 +95,22 @@ impl SimulatedCluster {
         let mut cluster = Self {
             holder: LeaseHolder::new(Rules::ALL),
             state: State::new(Rules::ALL),
-            policy: Policy::new(setup.order.clone()),
+            policy: Policy::new(setup.policy_config.clone()),
             clock: LedgerClock::new(Stamp(0), BootTime(0), Rules::ALL),
             setup,
             origin_us: now_us.saturating_sub(INITIAL_UPTIME_US),
             now_us,
             round_us: 0,
             waiting: 0,
-            behind: 0,
+            expected_departures: 0,
             contacts: Vec::new(),
             replies: Vec::new(),
-            replied_us: 0,
-            silent_us: 0,
-            free_us: 0,
+            replies_due_us: 0,
+            paused_until_us: 0,
+            leader_free_us: 0,
             wake_us: u64::MAX,
-            look_us: u64::MAX,
-            minute_us: 0,
+            lease_check_us: u64::MAX,
+            calendar_check_us: 0,
             pools_version: 0,
         };
         cluster.policy.start_term(TERM, cluster.boot());
@@ -169,32 +169,33 @@ impl SimulatedCluster {
 
     /// Returns the time of the cluster's next internal event.
     pub(crate) fn next_us(&self) -> u64 {
-        let round_us = if self.contacts.is_empty() { self.wake_us.max(self.free_us) } else { self.free_us };
-        let replied_us = if self.replies.is_empty() { u64::MAX } else { self.replied_us };
-        round_us.min(replied_us).min(self.look_us.max(self.silent_us)).min(self.minute_us)
+        let round_us =
+            if self.contacts.is_empty() { self.wake_us.max(self.leader_free_us) } else { self.leader_free_us };
+        let replied_us = if self.replies.is_empty() { u64::MAX } else { self.replies_due_us };
+        round_us.min(replied_us).min(self.lease_check_us.max(self.paused_until_us)).min(self.calendar_check_us)
     }
 
     /// Processes the events that are due, and returns the leader's decisions on waiting requests.
     pub(crate) fn step(&mut self) -> Vec<(WaitId, WaitOutcome)> {
-        if self.now_us >= self.minute_us {
+        if self.now_us >= self.calendar_check_us {
             self.advance_calendar();
         }
         let now = self.boot();
         let mut decided = Vec::new();
-        if self.now_us >= self.replied_us && !self.replies.is_empty() {
+        if self.now_us >= self.replies_due_us && !self.replies.is_empty() {
             for reply in std::mem::take(&mut self.replies) {
                 decided.extend(self.holder.handle_reply(now, &reply));
             }
-            self.behind = if self.setup.step_us > 0 { decided.len() } else { 0 };
+            self.expected_departures = if self.setup.step_us > 0 { decided.len() } else { 0 };
             self.send();
         }
-        if self.now_us >= self.look_us.max(self.silent_us) {
+        if self.now_us >= self.lease_check_us.max(self.paused_until_us) {
             self.contacts.extend(self.holder.next_message(now));
             let rest_us =
                 self.holder.next_message_due(now).map(|due| due.0.saturating_sub(now.0).max(LEASE_CHECK_US_MIN));
-            self.look_us = rest_us.map_or(u64::MAX, |rest_us| self.now_us + rest_us);
+            self.lease_check_us = rest_us.map_or(u64::MAX, |rest_us| self.now_us + rest_us);
         }
-        if self.now_us >= self.free_us && (!self.contacts.is_empty() || self.now_us >= self.wake_us) {
+        if self.now_us >= self.leader_free_us && (!self.contacts.is_empty() || self.now_us >= self.wake_us) {
             self.round();
         }
         decided
@@ -202,26 +203,26 @@ impl SimulatedCluster {
 
     /// Sends the node's urgent messages. Call this after every operation on the lease holder.
     pub(crate) fn send(&mut self) {
-        if self.now_us < self.silent_us {
-            self.look_us = self.look_us.min(self.silent_us);
+        if self.now_us < self.paused_until_us {
+            self.lease_check_us = self.lease_check_us.min(self.paused_until_us);
         } else if self.holder.is_urgent() {
             self.contacts.extend(self.holder.next_message(self.boot()));
         }
-        self.look_us = self.look_us.min(self.now_us + LEASE_CHECK_US_MAX);
+        self.lease_check_us = self.lease_check_us.min(self.now_us + LEASE_CHECK_US_MAX);
     }
 
     fn round(&mut self) {
         let now = self.boot();
         let mut plan = self.policy.plan(now, self.clock.stamp(now), &self.state, std::mem::take(&mut self.contacts));
-        self.free_us = self.now_us + EMPTY_ROUND_US;
+        self.leader_free_us = self.now_us + EMPTY_ROUND_US;
         if !plan.ops.is_empty() {
             // The size of an entry is limited. Skip the pause after a full entry, so that stepping does not limit the
             // throughput.
             let step_us = if plan.ops.len() < FULL_ENTRY_OPS { self.step_us() } else { 0 };
             let applied = self.apply(std::mem::take(&mut plan.ops));
             self.replies = self.policy.finish(&self.state, plan, &applied);
-            (self.replied_us, self.silent_us) = (self.now_us + self.round_us.max(1), self.now_us + step_us);
-            self.free_us = self.replied_us.max(self.silent_us);
+            (self.replies_due_us, self.paused_until_us) = (self.now_us + self.round_us.max(1), self.now_us + step_us);
+            self.leader_free_us = self.replies_due_us.max(self.paused_until_us);
         }
         let wake = self.policy.next_wakeup(now, &self.clock, &self.state);
         self.wake_us = wake.map_or(u64::MAX, |wake| wake.0.saturating_add(self.origin_us));
@@ -246,7 +247,7 @@ impl SimulatedCluster {
 
     /// Starts the quota periods and schedules that are due. All of them start on a minute boundary.
     fn advance_calendar(&mut self) {
-        self.minute_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
+        self.calendar_check_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
         let current = self.setup.calendar.windows(self.now_us);
         let known = self.state.windows();
         let day = current.day;

@@ -20,14 +20,14 @@ pub struct StreamLimits {
     /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
     /// The quota usage at the start of the run, for the tenants that no earlier stream includes.
-    pub used_before: Vec<PriorUsage>,
+    pub prior_usage: Vec<PriorUsage>,
 }
 
 /// The priority settings of an API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPriority {
     /// The default priority, for requests that do not specify a priority.
-    pub own: u8,
+    pub default: u8,
     /// The highest priority that a request can choose.
     pub ceiling: u8,
     /// The tier of the key.
@@ -57,13 +57,13 @@ impl KeyPriority {
             Some((TimedValue::Priority(priority), _)) => Some(priority),
             _ => None,
         };
-        let is_tiers = self.own == self.tier.priority().0;
+        let is_tiers = self.default == self.tier.priority().0;
         let tier_priority = || is_tiers.then(|| set(TimedSubject::Tier(self.tier.as_str().into()))).flatten();
-        Self { own: set(TimedSubject::Tenant(key)).or_else(tier_priority).unwrap_or(self.own), ..self }
+        Self { default: set(TimedSubject::Tenant(key)).or_else(tier_priority).unwrap_or(self.default), ..self }
     }
 
     /// Returns the effective priority of a request, given the priority that it chose, if any.
     pub(crate) fn resolve(self, chosen: Option<u8>) -> u8 {
-        chosen.unwrap_or(self.own).max(self.ceiling.min(self.own))
+        chosen.unwrap_or(self.default).max(self.ceiling.min(self.default))
     }
 }

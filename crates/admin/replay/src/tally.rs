@@ -11,15 +11,15 @@ pub struct Tally {
     /// The total number of requests.
     pub requests: u64,
     /// The number of requests that a limit rejected, or whose client disconnected while they waited for a limit.
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of requests that were served after waiting.
     pub waited: u64,
     /// The total wait time of the served requests.
     pub wait_us: u64,
     /// The number of requests that were served with an estimated response.
-    pub guessed: u64,
+    pub estimated: u64,
     /// The number of requests that waited under a concurrency limit or were rejected by such a limit.
-    pub met_permits: u64,
+    pub concurrency_limited: u64,
     /// The number of tokens charged.
     pub tokens: u64,
     /// The total cost charged.
@@ -32,7 +32,7 @@ impl Tally {
     /// Counts a rejected request.
     pub fn count_rejected(&mut self) {
         self.requests += 1;
-        self.refused += 1;
+        self.rejected += 1;
     }
 
     /// Counts a request that was served after waiting for `wait_us`.
@@ -54,10 +54,10 @@ impl Tally {
     /// Merges another tally into this tally.
     pub fn add(&mut self, other: &Self) {
         self.requests += other.requests;
-        self.refused += other.refused;
+        self.rejected += other.rejected;
         self.waited += other.waited;
-        self.guessed += other.guessed;
-        self.met_permits += other.met_permits;
+        self.estimated += other.estimated;
+        self.concurrency_limited += other.concurrency_limited;
         self.wait_us = self.wait_us.saturating_add(other.wait_us);
         self.tokens = self.tokens.saturating_add(other.tokens);
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(other.cost_nano_usd);
@@ -66,7 +66,7 @@ impl Tally {
 
     /// Returns the given percentile of the wait times of the served requests.
     pub fn wait_percentile_us(&self, percent: u64) -> u64 {
-        let served = self.requests - self.refused;
+        let served = self.requests - self.rejected;
         let mut left = (served * percent).div_ceil(100).saturating_sub(served - self.waited);
         let mut longest = 0;
         for (wait_us, count) in &self.waits {

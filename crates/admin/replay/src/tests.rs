@@ -22,12 +22,12 @@ const MIDNIGHT_US: u64 = 20_811 * 24 * HOUR_US;
 fn setup() -> Setup {
     let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
     Setup {
-        order,
+        policy_config: order,
         queue_depth: 1_000,
         rules: Vec::new(),
         calendar: Calendar::utc(),
         step_us: 0,
-        guesses: EstimateBias::Likely,
+        estimate_bias: EstimateBias::Likely,
     }
 }
 
@@ -41,8 +41,8 @@ fn party(number: u8, priority: u8, pool_limits: PoolLimits) -> StreamLimits {
         pool_limits,
         key: key(number),
         tenants: vec![TenantLimits::unlimited(key(number), 1)],
-        priority: Some(KeyPriority { own: priority, ceiling: priority, tier: Tier::Standard }),
-        used_before: Vec::new(),
+        priority: Some(KeyPriority { default: priority, ceiling: priority, tier: Tier::Standard }),
+        prior_usage: Vec::new(),
     }
 }
 
@@ -52,7 +52,7 @@ fn concurrent(most: u64) -> PoolLimits {
 
 const AMOUNTS: Amounts = Amounts { tokens: 100, output_tokens: 50, extra_tokens: 0, cost_nano_usd: 7 };
 const SIZE: RequestSize =
-    RequestSize { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, least_tokens: 100, least_nano_usd: 7 };
+    RequestSize { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, min_tokens: 100, min_nano_usd: 7 };
 
 /// Returns `count` evenly spaced requests, each of which uses 100 tokens, runs for one second and waits for up to ten
 /// seconds.
@@ -63,9 +63,9 @@ fn steady(stream: usize, every_us: u64, count: u64) -> impl Iterator<Item = Arri
         wait_us_max: 10 * SECOND_US,
         size: SIZE,
         used: AMOUNTS.into(),
-        took_us: SECOND_US,
-        is_inside: true,
-        is_first: true,
+        duration_us: SECOND_US,
+        is_in_period: true,
+        is_first_attempt: true,
         ..Arrival::default()
     })
 }
@@ -87,12 +87,12 @@ fn a_rate_serves_what_it_allows_and_no_less() {
     };
     let under = |limits| run(setup(), vec![party(1, 5, limits)], steady(0, SECOND_US / 10, 1_000)).tallies.remove(0);
     let free = under(rate(2_000));
-    assert_eq!((free.requests, free.refused, free.waited, free.cost_nano_usd), (1_000, 0, 0, 7_000));
+    assert_eq!((free.requests, free.rejected, free.waited, free.cost_nano_usd), (1_000, 0, 0, 7_000));
     // The limit admits five requests per second for 110 s, plus a burst of five.
     let half = under(rate(500));
-    assert!((550..=555).contains(&(half.requests - half.refused)), "{half:?}");
+    assert!((550..=555).contains(&(half.requests - half.rejected)), "{half:?}");
     assert!(half.wait_percentile_us(50).abs_diff(10 * SECOND_US) < SECOND_US / 4, "{half:?}");
-    assert_eq!(half.cost_nano_usd, 7 * (half.requests - half.refused));
+    assert_eq!(half.cost_nano_usd, 7 * (half.requests - half.rejected));
 }
 
 #[test]
@@ -100,17 +100,17 @@ fn urgent_requests_are_served_before_the_others() {
     let parties = vec![party(1, 1, concurrent(4)), party(2, 7, concurrent(4))];
     let replayed = run(setup(), parties, steady(0, SECOND_US / 3, 300).chain(steady(1, SECOND_US / 2, 200)));
     let [urgent, other] = &replayed.tallies[..] else { panic!() };
-    assert_eq!(urgent.refused, 0);
+    assert_eq!(urgent.rejected, 0);
     assert!(
         urgent.wait_percentile_us(95) < SECOND_US && other.wait_percentile_us(50) > 8 * SECOND_US,
         "{urgent:?} {other:?}"
     );
     // The second key gets one of the four permits, and all four once the urgent requests have finished.
-    assert!((115..=125).contains(&(other.requests - other.refused)), "{other:?}");
-    let bindings = replayed.bindings.unwrap();
+    assert!((115..=125).contains(&(other.requests - other.rejected)), "{other:?}");
+    let bindings = replayed.limit_effects.unwrap();
     let [only] = &bindings.limits[..] else { panic!("{:?}", bindings.limits) };
-    assert_eq!((only.limit.dimension(), only.peak, only.refused), (Dimension::Concurrent, 4, other.refused));
-    assert!(bindings.behind[&(key(2), key(1))] > 2 * bindings.behind[&(key(2), key(2))]);
+    assert_eq!((only.limit.dimension(), only.peak, only.rejected), (Dimension::Concurrent, 4, other.rejected));
+    assert!(bindings.waited_behind[&(key(2), key(1))] > 2 * bindings.waited_behind[&(key(2), key(2))]);
 }
 
 #[test]
@@ -120,10 +120,10 @@ fn a_stepped_run_serves_as_many_requests_as_an_unstepped_one() {
         let [exact, stepped] = [0, 100_000].map(|step_us| {
             let took = |nth: u64| SECOND_US / 2 + nth * 618_034 % SECOND_US;
             let arrivals = steady(0, SECOND_US / 50, 5_000).zip(0..);
-            let arrivals = arrivals.map(|(arrival, nth)| Arrival { took_us: took(nth), ..arrival });
+            let arrivals = arrivals.map(|(arrival, nth)| Arrival { duration_us: took(nth), ..arrival });
             run(Setup { step_us, ..setup() }, vec![party(1, 5, limits)], arrivals).tallies.remove(0)
         });
-        assert!(exact.refused > 500 && stepped.refused.abs_diff(exact.refused) <= 50, "{exact:?} {stepped:?}");
+        assert!(exact.rejected > 500 && stepped.rejected.abs_diff(exact.rejected) <= 50, "{exact:?} {stepped:?}");
         assert!(
             stepped.wait_percentile_us(50).abs_diff(exact.wait_percentile_us(50)) < SECOND_US / 2,
             "{exact:?} {stepped:?}"
@@ -135,7 +135,7 @@ fn a_stepped_run_serves_as_many_requests_as_an_unstepped_one() {
 fn a_full_queue_rejects_per_node() {
     let at_once = |nodes: u64| {
         let arrivals = steady(0, 1, 9).zip(0..).map(|(arrival, nth)| Arrival { node: nth % nodes, ..arrival });
-        run(Setup { queue_depth: 3, ..setup() }, vec![party(1, 5, concurrent(1))], arrivals).tallies[0].refused
+        run(Setup { queue_depth: 3, ..setup() }, vec![party(1, 5, concurrent(1))], arrivals).tallies[0].rejected
     };
     assert_eq!((at_once(1), at_once(3)), (6, 0));
 }
@@ -146,13 +146,13 @@ fn a_quota_starts_from_prior_usage_and_resets_daily() {
     let quotas = Quotas::default().with(kind, Some(QuotaLimit::hard(1_000)));
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
     let used_before = vec![PriorUsage { limits, kind, window: 20_811, used: 600 }];
-    let party = StreamLimits { tenants: vec![limits], used_before, ..party(1, 5, PoolLimits::default()) };
+    let party = StreamLimits { tenants: vec![limits], prior_usage: used_before, ..party(1, 5, PoolLimits::default()) };
     // Each request's worst case exceeds the whole quota, so it has to reserve less.
     let size = RequestSize { reserved: Amounts { extra_tokens: 32_000, ..AMOUNTS }, ..SIZE };
     let replayed = run(setup(), vec![party], steady(0, HOUR_US, 72).map(|arrival| Arrival { size, ..arrival }));
-    assert_eq!(replayed.tallies[0].refused, 72 - 4 - 10 - 10);
-    let quota = &replayed.bindings.unwrap().limits[0];
-    assert_eq!((quota.days_used, quota.days_bound, quota.peak_percent()), (3, 3, 100));
+    assert_eq!(replayed.tallies[0].rejected, 72 - 4 - 10 - 10);
+    let quota = &replayed.limit_effects.unwrap().limits[0];
+    assert_eq!((quota.days_used, quota.days_hit, quota.peak_percent()), (3, 3, 100));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn schedules_apply_during_their_hours() {
     let under = |setup| {
         let tally =
             run(setup, vec![party(1, 5, PoolLimits::default())], steady(0, 20 * SECOND_US, 540)).tallies.remove(0);
-        tally.refused
+        tally.rejected
     };
     assert_eq!(under(setup()), 0);
     // Of the 180 requests in that hour, every third or fourth finds the bucket refilled.
@@ -181,7 +181,7 @@ fn schedules_apply_during_their_hours() {
         let later = |arrival: Arrival| Arrival { at_us: arrival.at_us + HOUR_US, ..arrival };
         let tallies =
             run(setup, parties, steady(0, SECOND_US, 100).chain(steady(1, SECOND_US, 100)).map(later)).tallies;
-        tallies[0].refused < tallies[1].refused
+        tallies[0].rejected < tallies[1].rejected
     };
     assert!(!first(setup()) && first(rule(TimedSubject::Tier("standard".into()), TimedValue::Priority(0))));
 }
@@ -195,11 +195,11 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
         wait_ms_max: 5_000,
         ..DecisionParams::default()
     };
-    let served = Head { who, terms, limit: None, refusal: None };
-    let refusal = Some(Box::new(RecordedError { status: 429, reason: "any".into(), sentence: "".into() }));
+    let served = Head { caller: who, params: terms, limit: None, rejection: None };
+    let refusal = Some(Box::new(RecordedError { status: 429, reason: "any".into(), message: "".into() }));
     let by = |of: ReachedLimitOwner| Head {
         limit: Some(Box::new(ReachedLimit::unknown(of, Dimension::Requests))),
-        refusal: refusal.clone(),
+        rejection: refusal.clone(),
         ..served.clone()
     };
     let session = Scope { kind: ScopeKind::Session, id: [9; 16] };
@@ -207,35 +207,36 @@ fn only_requests_rejected_by_a_limit_are_resubmitted() {
         served.clone(),
         by(key(1).into()),
         by(session.into()),
-        Head { refusal: refusal.clone(), ..served.clone() },
+        Head { rejection: refusal.clone(), ..served.clone() },
     ];
     let charged = Amounts { tokens: 60, output_tokens: 10, extra_tokens: 0, cost_nano_usd: 3 };
-    let called = AttemptEnd::Called(CallDetails { charged, took_us: 77, ..CallDetails::default() });
-    let flood = AttemptEnd::Refused(RejectionDetails { more: 2, more_within_us: 10, ..RejectionDetails::default() });
+    let called = AttemptEnd::Sent(CallDetails { charged, duration_us: 77, ..CallDetails::default() });
+    let flood =
+        AttemptEnd::Rejected(RejectionDetails { repeats: 2, repeats_within_us: 10, ..RejectionDetails::default() });
     let entry = |request: u8, call, head, after_us: u64, end| Entry {
         request: [request; 16],
-        call,
+        attempt: call,
         head,
         node: 1,
         at_us: MIDNIGHT_US + after_us,
-        facts: DecisionDetails { size: Some(SIZE), wait: Wait::default(), end },
+        details: DecisionDetails { size: Some(SIZE), wait: Wait::default(), end },
     };
     let entries = vec![
-        entry(1, 0, 0, 0, AttemptEnd::Unreached),
+        entry(1, 0, 0, 0, AttemptEnd::ConnectFailed),
         entry(1, 1, 0, 1, called),
         entry(1, 2, 0, SLOT_US + 1, called),
         entry(2, FINAL_ATTEMPT, 1, 100, flood),
-        entry(3, FINAL_ATTEMPT, 2, 200, AttemptEnd::Refused(RejectionDetails::default())),
-        entry(4, FINAL_ATTEMPT, 3, 300, AttemptEnd::Refused(RejectionDetails::default())),
+        entry(3, FINAL_ATTEMPT, 2, 200, AttemptEnd::Rejected(RejectionDetails::default())),
+        entry(4, FINAL_ATTEMPT, 3, 300, AttemptEnd::Rejected(RejectionDetails::default())),
     ];
     let mut arrivals = Arrivals::new(MIDNIGHT_US..u64::MAX);
     let batch = arrivals.batch(&[Slot { number: MIDNIGHT_US / SLOT_US, heads, entries }]);
-    let seen: Vec<_> = batch.arrivals.iter().map(|one| (one.at_us - MIDNIGHT_US, one.used, one.took_us)).collect();
+    let seen: Vec<_> = batch.arrivals.iter().map(|one| (one.at_us - MIDNIGHT_US, one.used, one.duration_us)).collect();
     assert_eq!(seen, [1, 100, 105, 110].map(|at| (at, Spend::from(charged), 77)));
     let rest = arrivals.batch(&[]).arrivals;
-    assert_eq!(rest.iter().map(|one| one.is_first).collect::<Vec<_>>(), [false]);
-    let RecordedOutcomes { tallies, guessed, refused_otherwise, .. } = arrivals.finish();
-    assert_eq!((tallies[0].requests, tallies[0].refused, tallies[0].cost_nano_usd), (4, 3, 6));
+    assert_eq!(rest.iter().map(|one| one.is_first_attempt).collect::<Vec<_>>(), [false]);
+    let RecordedOutcomes { tallies, estimated: guessed, other_rejections: refused_otherwise, .. } = arrivals.finish();
+    assert_eq!((tallies[0].requests, tallies[0].rejected, tallies[0].cost_nano_usd), (4, 3, 6));
     assert_eq!((guessed, refused_otherwise), (3, 2));
 }
 
@@ -250,13 +251,13 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
         ..DecisionParams::default()
     };
     let head = |key| Head {
-        who: CallerIds { key: Some([key; 16]), ..CallerIds::default() },
-        terms: terms.clone(),
+        caller: CallerIds { key: Some([key; 16]), ..CallerIds::default() },
+        params: terms.clone(),
         ..Head::default()
     };
     let refused = Head {
         limit: Some(Box::new(ReachedLimit::unknown(key(2).into(), Dimension::Requests))),
-        refusal: Some(Box::new(RecordedError { status: 429, reason: "any".into(), sentence: "".into() })),
+        rejection: Some(Box::new(RecordedError { status: 429, reason: "any".into(), message: "".into() })),
         ..head(2)
     };
     let size = RequestSize { reserved: Amounts { tokens: 1_050, output_tokens: 1_000, ..AMOUNTS }, ..SIZE };
@@ -266,23 +267,30 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
             let output_tokens = usual * (50 + at * 37 % 100) / 100;
             let charged = Amounts { tokens: 50 + output_tokens, output_tokens, ..AMOUNTS };
             let (head, end) = match at % 2 {
-                1 if nth >= 20 => (2, AttemptEnd::Refused(RejectionDetails::default())),
-                head => (head as usize, AttemptEnd::Called(CallDetails { charged, ..CallDetails::default() })),
+                1 if nth >= 20 => (2, AttemptEnd::Rejected(RejectionDetails::default())),
+                head => (head as usize, AttemptEnd::Sent(CallDetails { charged, ..CallDetails::default() })),
             };
             let facts = DecisionDetails { size: Some(size), wait: Wait::default(), end };
-            Entry { request: [at as u8; 16], call: 0, head, node: 1, at_us: MIDNIGHT_US + nth * SLOT_US + at, facts }
+            Entry {
+                request: [at as u8; 16],
+                attempt: 0,
+                head,
+                node: 1,
+                at_us: MIDNIGHT_US + nth * SLOT_US + at,
+                details: facts,
+            }
         };
         let heads = vec![head(1), head(2), refused.clone()];
         Slot { number: MIDNIGHT_US / SLOT_US + nth, heads, entries: (0..200).map(entry).collect() }
     };
     let batch = Arrivals::new(MIDNIGHT_US..u64::MAX).batch(&(0..40).map(slot).collect::<Vec<_>>());
-    let guessed: Vec<_> = batch.arrivals.iter().filter(|one| one.leeway.is_some()).collect();
+    let guessed: Vec<_> = batch.arrivals.iter().filter(|one| one.error_margin.is_some()).collect();
     let [first, last] = [guessed[0], guessed[1_999]].map(|one| one.used.output_tokens);
     assert!(first.abs_diff(300) <= 9 && last.abs_diff(450) <= 14, "{first} {last}");
     let tokens = [EstimateBias::Shorter, EstimateBias::Likely, EstimateBias::Longer].map(|guesses| {
         let parties = [1, 2].map(|key| party(key, 5, PoolLimits::default())).into();
-        let tallies = run(Setup { guesses, ..setup() }, parties, batch.arrivals.iter().copied()).tallies;
-        assert_eq!((tallies[0].guessed, tallies[1].guessed), (0, 2_000));
+        let tallies = run(Setup { estimate_bias: guesses, ..setup() }, parties, batch.arrivals.iter().copied()).tallies;
+        assert_eq!((tallies[0].estimated, tallies[1].estimated), (0, 2_000));
         tallies[1].tokens
     });
     let leeway: u64 = guessed.iter().map(|one| one.used.output_tokens).sum::<u64>() / 20;
@@ -293,9 +301,13 @@ fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
 fn barely_enough_permits_give_a_wait_range_even_without_estimated_responses() {
     let [short, likely, long] = [EstimateBias::Shorter, EstimateBias::Likely, EstimateBias::Longer].map(|guesses| {
         let arrivals = steady(0, SECOND_US / 10, 2_000);
-        run(Setup { guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
+        run(Setup { estimate_bias: guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
     });
-    assert!(likely.guessed == 0 && likely.met_permits == likely.waited && likely.waited > 500, "{}", likely.waited);
+    assert!(
+        likely.estimated == 0 && likely.concurrency_limited == likely.waited && likely.waited > 500,
+        "{}",
+        likely.waited
+    );
     let waits = [short, likely, long].map(|tally| tally.wait_us);
     assert!(waits[0] * 2 < waits[1] && waits[1] * 2 < waits[2], "{waits:?}");
 }
@@ -312,9 +324,9 @@ fn steps_add_no_delay_when_arrivals_exceed_one_entry() {
     let arrivals = steady(0, 100, 150_000);
     let tally = run(setup, vec![party], arrivals).tallies.remove(0);
     assert!(
-        tally.refused == 0 && tally.wait_percentile_us(100) < 2 * SECOND_US,
+        tally.rejected == 0 && tally.wait_percentile_us(100) < 2 * SECOND_US,
         "{} {}",
-        tally.refused,
+        tally.rejected,
         tally.wait_percentile_us(100)
     );
 }
@@ -336,13 +348,13 @@ fn stepped_quotas_reject_as_many_requests_despite_late_ledger_updates() {
             |(number, own)| StreamLimits { tenants: vec![own, of(team, 200_000)], ..party(number, 5, concurrent(20)) };
         let mut parties: Vec<StreamLimits> = (1..).zip(own).map(party).collect();
         let window = Calendar::utc().windows(MIDNIGHT_US).get(kind);
-        parties[0].used_before = vec![PriorUsage { limits: own[0], kind, window, used: 10_000 }];
+        parties[0].prior_usage = vec![PriorUsage { limits: own[0], kind, window, used: 10_000 }];
         let on_day = |day: u64| {
             let all = (0..3).flat_map(|stream| steady(stream, SECOND_US / 7, 1_500));
             all.map(move |one| Arrival { at_us: one.at_us + day * 24 * HOUR_US, ..one })
         };
         let tallies = run(Setup { step_us, ..setup() }, parties, on_day(0).chain(on_day(1))).tallies;
-        let served: Vec<u64> = tallies.iter().map(|tally| tally.requests - tally.refused).collect();
+        let served: Vec<u64> = tallies.iter().map(|tally| tally.requests - tally.rejected).collect();
         (served[0], served.iter().sum::<u64>())
     };
     assert_eq!([served(0), served(100_000)], [(200 + 300, 2 * 2_000); 2]);

@@ -40,7 +40,7 @@ pub(crate) struct RequestFeatures {
     /// The prices of 1,000 input tokens and 1,000 output tokens.
     pub(crate) price: Option<[u64; 2]>,
     /// The fraction of the reserved output tokens that responses to similar prompts use. See [`PromptSizeStats`].
-    pub(crate) share: f64,
+    pub(crate) output_fraction: f64,
 }
 
 /// The fraction of the reserved output tokens that a model's responses use, by prompt size. The prompt size
@@ -51,7 +51,7 @@ pub(crate) struct PromptSizeStats {
     /// covers all classes.
     sums: Vec<[f64; 3]>,
     /// The expected and the actual output tokens of recent responses.
-    lately: [f64; 2],
+    recent: [f64; 2],
 }
 
 /// Weighted sums over served calls.
@@ -63,11 +63,11 @@ pub(crate) struct UsageStats {
     expected: [f64; 3],
     charged: [f64; 3],
     /// The weighted sum of the squared deviations of the response lengths from the stream's expected length.
-    scatter: f64,
+    squared_deviations: f64,
     /// The sum of the durations. This and the next two sums feed a linear regression of duration on response length.
-    took: f64,
+    duration: f64,
     output_squared: f64,
-    output_by_took: f64,
+    output_times_duration: f64,
 }
 
 /// The uncertainty of the estimated usage of a request that was never served.
@@ -78,7 +78,7 @@ pub struct ErrorMargin {
     /// The cost of those output tokens.
     pub cost_nano_usd: u64,
     /// The time to generate those output tokens.
-    pub took_us: u64,
+    pub duration_us: u64,
 }
 
 /// The assumption that a run makes about uncertain values, which are the estimated responses and the time for which
@@ -110,7 +110,7 @@ impl EstimateBias {
             cost_nano_usd: moved(used.cost_nano_usd, error_margin.cost_nano_usd),
             ..used
         };
-        (used, moved(duration_us, error_margin.took_us + duration_us / DURATION_ERROR_DIVISOR))
+        (used, moved(duration_us, error_margin.duration_us + duration_us / DURATION_ERROR_DIVISOR))
     }
 
     /// Returns the duration of a leader round under this assumption. With different limits, the leader's load differs
@@ -126,7 +126,7 @@ impl EstimateBias {
 
 impl Default for PromptSizeStats {
     fn default() -> Self {
-        Self { sums: vec![[0.0; 3]; CLASSES + 1], lately: [0.0; 2] }
+        Self { sums: vec![[0.0; 3]; CLASSES + 1], recent: [0.0; 2] }
     }
 }
 
@@ -140,21 +140,21 @@ impl PromptSizeStats {
     pub(crate) fn record(&mut self, size: &RequestSize, relative_length: f64, called: &CallDetails) {
         let reserved = size.reserved.output_tokens as f64 * relative_length;
         let used = called.charged.output_tokens as f64;
-        let expected = reserved * self.class_share(size);
+        let expected = reserved * self.class_output_fraction(size);
         for index in [Self::class(size), CLASSES] {
             let sums = self.sums[index].iter_mut().zip([1.0, reserved, used]);
             sums.for_each(|(sum, more)| *sum = *sum * CLASS_DECAY + more);
         }
-        let recent = self.lately.iter_mut().zip([expected, used]);
+        let recent = self.recent.iter_mut().zip([expected, used]);
         recent.for_each(|(sum, more)| *sum = *sum * MODEL_DECAY + more);
     }
 
     /// Returns the fraction of the reserved output tokens that responses to prompts of this size use.
-    pub(crate) fn share(&self, size: &RequestSize) -> f64 {
-        self.class_share(size) * self.drift()
+    pub(crate) fn output_fraction(&self, size: &RequestSize) -> f64 {
+        self.class_output_fraction(size) * self.drift()
     }
 
-    fn class_share(&self, size: &RequestSize) -> f64 {
+    fn class_output_fraction(&self, size: &RequestSize) -> f64 {
         let [calls, reserved, used] = self.sums[Self::class(size)];
         let [_, all_reserved, all_used] = self.sums[CLASSES];
         if all_reserved == 0.0 || all_used == 0.0 {
@@ -167,7 +167,7 @@ impl PromptSizeStats {
     /// Returns the ratio of actual to expected length for recent responses. This corrects for the statistics of
     /// individual classes and streams, which are updated less often.
     fn drift(&self) -> f64 {
-        let [expected, used] = self.lately;
+        let [expected, used] = self.recent;
         if expected > 0.0 { used / expected } else { 1.0 }
     }
 }
@@ -175,7 +175,7 @@ impl PromptSizeStats {
 impl RequestFeatures {
     fn tokens(&self) -> [f64; 2] {
         let [prompt, output] = split_tokens(self.size.reserved);
-        [prompt, output * self.share]
+        [prompt, output * self.output_fraction]
     }
 
     /// Returns the cost of these input and output tokens. If the request has no token price, returns its expected cost.
@@ -189,19 +189,19 @@ impl RequestFeatures {
 impl UsageStats {
     pub(crate) fn record(&mut self, features: &RequestFeatures, called: &CallDetails) {
         let [prompt, output] = split_tokens(called.charged);
-        let took = called.took_us as f64;
+        let took = called.duration_us as f64;
         let [expected_prompt, expected_output] = features.tokens();
         let expected = [expected_prompt, expected_output, features.cost([prompt, output])];
         let charged = [prompt, output, called.charged.cost_nano_usd as f64];
         let add = |sum: &mut f64, more: f64| *sum = *sum * STREAM_DECAY + more;
         self.expected.iter_mut().zip(expected).for_each(|(sum, more)| add(sum, more));
         self.charged.iter_mut().zip(charged).for_each(|(sum, more)| add(sum, more));
-        self.scatter =
-            self.scatter * STREAM_DECAY * STREAM_DECAY + (output - expected_output * self.relative_length()).powi(2);
+        self.squared_deviations = self.squared_deviations * STREAM_DECAY * STREAM_DECAY
+            + (output - expected_output * self.relative_length()).powi(2);
         add(&mut self.calls, 1.0);
-        add(&mut self.took, took);
+        add(&mut self.duration, took);
         add(&mut self.output_squared, output * output);
-        add(&mut self.output_by_took, output * took);
+        add(&mut self.output_times_duration, output * took);
     }
 
     /// Returns the length of these responses relative to other responses to similar prompts.
@@ -219,7 +219,7 @@ impl UsageStats {
         if relative_length == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
             return 1.0;
         }
-        let by_chance = (NOISE_FACTOR * self.scatter / (self.expected[1] * difference).powi(2)).min(1.0);
+        let by_chance = (NOISE_FACTOR * self.squared_deviations / (self.expected[1] * difference).powi(2)).min(1.0);
         1.0 - by_chance * difference / relative_length
     }
 
@@ -248,12 +248,13 @@ impl UsageStats {
 
     /// Returns the uncertainty of the estimate for a request.
     pub(crate) fn error_margin(&self, features: &RequestFeatures) -> ErrorMargin {
-        let [(likely, likely_us), (longer, longer_us)] = [1.0, 1.0 + SYSTEMATIC_ERROR]
-            .map(|times| self.estimate(&RequestFeatures { share: features.share * times, ..*features }));
+        let [(likely, likely_us), (longer, longer_us)] = [1.0, 1.0 + SYSTEMATIC_ERROR].map(|times| {
+            self.estimate(&RequestFeatures { output_fraction: features.output_fraction * times, ..*features })
+        });
         ErrorMargin {
             output_tokens: longer.output_tokens.saturating_sub(likely.output_tokens),
             cost_nano_usd: longer.cost_nano_usd.saturating_sub(likely.cost_nano_usd),
-            took_us: longer_us.saturating_sub(likely_us),
+            duration_us: longer_us.saturating_sub(likely_us),
         }
     }
 
@@ -262,9 +263,9 @@ impl UsageStats {
             return DEFAULT_DURATION_US;
         }
         let mean_output = self.charged[1] / self.calls;
-        let mean_took = self.took / self.calls;
+        let mean_took = self.duration / self.calls;
         let spread = self.output_squared / self.calls - mean_output * mean_output;
-        let together = self.output_by_took / self.calls - mean_output * mean_took;
+        let together = self.output_times_duration / self.calls - mean_output * mean_took;
         // Clamp the slope, so that a longer response is never faster and no duration is negative.
         let each = if spread > 1.0 { (together / spread).max(0.0).min(mean_took / mean_output) } else { 0.0 };
         (mean_took + each * (output - mean_output)).round() as u64
@@ -286,7 +287,7 @@ mod tests {
 
     fn asked(prompt_tokens: u64, cap: u64) -> RequestFeatures {
         let size = RequestSize { prompt_tokens, reserved: amounts(prompt_tokens, cap, 0), ..RequestSize::default() };
-        RequestFeatures { size, price: Some([2_000, 10_000]), share: 1.0 }
+        RequestFeatures { size, price: Some([2_000, 10_000]), output_fraction: 1.0 }
     }
 
     #[test]
@@ -298,14 +299,14 @@ mod tests {
             let charged = amounts(110, cap / 2, 110 + 5 * cap / 2);
             usual.record(
                 &asked(100, cap),
-                &CallDetails { charged, took_us: 300_000 + cap * 5_000, ..CallDetails::default() },
+                &CallDetails { charged, duration_us: 300_000 + cap * 5_000, ..CallDetails::default() },
             );
         }
         let (used, took_us) = usual.estimate(&asked(1_000, 2_000));
         assert_eq!(used, amounts(1_100, 1_000, 6_100).into());
         assert!(took_us.abs_diff(10_300_000) < 10, "{took_us}");
         let leeway = usual.error_margin(&asked(1_000, 2_000));
-        assert_eq!((leeway.output_tokens, leeway.cost_nano_usd, leeway.took_us.div_ceil(1_000)), (50, 250, 500));
+        assert_eq!((leeway.output_tokens, leeway.cost_nano_usd, leeway.duration_us.div_ceil(1_000)), (50, 250, 500));
         assert_eq!(EstimateBias::Shorter.apply(used, took_us, leeway).0, amounts(1_100, 950, 5_850).into());
     }
 
@@ -316,7 +317,8 @@ mod tests {
             let called = CallDetails { charged: amounts(prompt, output, 0), ..CallDetails::default() };
             by_prompt.record(&asked(prompt, 1_000).size, 1.0, &called);
         }
-        let lengths = [100, 4_000, 700].map(|prompt| (by_prompt.share(&asked(prompt, 1_000).size) * 100.0).round());
+        let lengths =
+            [100, 4_000, 700].map(|prompt| (by_prompt.output_fraction(&asked(prompt, 1_000).size) * 100.0).round());
         assert_eq!(lengths, [30.0, 10.0, 20.0]);
     }
 }

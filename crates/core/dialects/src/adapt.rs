@@ -30,13 +30,13 @@ const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rewrites {
     /// The renamed tools, as pairs of the upstream name and the client's name.
-    names: Vec<(String, String)>,
+    renamed_tools: Vec<(String, String)>,
     /// The provider that signs the reasoning and the client's API family, if the two use different signatures.
-    sealed_by: Option<(&'static str, Family)>,
+    signed_by: Option<(&'static str, Family)>,
     /// The forced tool whose arguments the model generates as structured output instead of a tool call.
-    forced: Option<String>,
+    forced_tool: Option<String>,
     /// The stop sequences that the model does not support and that the gateway enforces itself.
-    pub(crate) stop_words: Vec<String>,
+    pub(crate) stop_sequences: Vec<String>,
 }
 
 impl Rewrites {
@@ -49,21 +49,21 @@ impl Rewrites {
     pub(crate) fn revert(&self, event: &mut Event, seed: &str) {
         match event {
             Event::Open(Block::Tool { name, .. }) => {
-                if let Some((_, original)) = self.names.iter().find(|(short, _)| short == name) {
+                if let Some((_, original)) = self.renamed_tools.iter().find(|(short, _)| short == name) {
                     name.clone_from(original);
                 }
             }
             Event::Open(block @ Block::Text) => {
-                if let Some(name) = &self.forced {
+                if let Some(name) = &self.forced_tool {
                     *block = Block::Tool { id: format!("call_{seed}"), name: name.clone() };
                 }
             }
             Event::Signature(signature) | Event::Open(Block::Redacted(signature)) => {
-                if let Some((vendor, client)) = self.sealed_by {
+                if let Some((vendor, client)) = self.signed_by {
                     *signature = signatures::tag_signature(vendor, signature, client);
                 }
             }
-            Event::Stop(stop @ StopReason::End) if self.forced.is_some() => *stop = StopReason::Tool,
+            Event::Stop(stop @ StopReason::End) if self.forced_tool.is_some() => *stop = StopReason::Tool,
             _ => {}
         }
     }
@@ -73,9 +73,9 @@ impl Rewrites {
 #[derive(Debug, Default)]
 pub(crate) struct Adaptation {
     /// The rewrites to reverse in the response.
-    pub(crate) turned: Rewrites,
+    pub(crate) rewrites: Rewrites,
     /// The names of the omitted fields. `changed` lists the fields that were changed irreversibly.
-    pub(crate) left_out: Vec<Cow<'static, str>>,
+    pub(crate) omitted: Vec<Cow<'static, str>>,
     pub(crate) changed: Vec<&'static str>,
 }
 
@@ -88,12 +88,12 @@ pub(crate) fn adapt_request(
     (from, to): (Family, Family),
     profile: Profile,
 ) -> Result<Adaptation, Error> {
-    let mut omitted = std::mem::take(&mut request.left_out);
+    let mut omitted = std::mem::take(&mut request.omitted);
     let mut changed = Vec::new();
     if part_repair::repair(request, profile) {
         changed.push("messages");
     }
-    let mut rewrites = Rewrites { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Rewrites::default() };
+    let mut rewrites = Rewrites { signed_by: (from != to).then(|| (to.vendor().name, from)), ..Rewrites::default() };
     signatures::adapt(request, from, to);
     cache_breakpoints::limit(request, to);
     adapt_sampling(request, profile, &mut omitted);
@@ -104,8 +104,8 @@ pub(crate) fn adapt_request(
     if !profile.model.prefill && request.turns.last().is_some_and(is_prefill) {
         request.push_part(Role::User, Part::Text(CONTINUE_PROMPT.into()));
     }
-    if request.parallel == Some(false) && !profile.vendor.one_call && !request.tools.is_empty() {
-        request.parallel = None;
+    if request.parallel_tool_calls == Some(false) && !profile.vendor.one_call && !request.tools.is_empty() {
+        request.parallel_tool_calls = None;
         omitted.push("parallel_tool_calls".into());
     }
     if request.format == Format::Json && !profile.vendor.json_mode {
@@ -127,8 +127,8 @@ pub(crate) fn adapt_request(
     }
     if !profile.vendor.blanks {
         let is_blank = |word: &mut String| word.trim().is_empty();
-        rewrites.stop_words = request.stop.extract_if(.., is_blank).filter(|word| !word.is_empty()).collect();
-        if rewrites.stop_words.iter().map(String::len).sum::<usize>() > STOP_BYTES_MAX {
+        rewrites.stop_sequences = request.stop.extract_if(.., is_blank).filter(|word| !word.is_empty()).collect();
+        if rewrites.stop_sequences.iter().map(String::len).sum::<usize>() > STOP_BYTES_MAX {
             let message =
                 "The stop sequences that contain only whitespace exceed 1,024 bytes, which is the limit. Remove some.";
             return Err(Error::invalid("stop", message));
@@ -137,7 +137,7 @@ pub(crate) fn adapt_request(
     // Readers list a field once for each omitted element, and the list becomes a response header.
     let mut listed = HashSet::new();
     omitted.retain(|field| listed.insert(field.clone()));
-    Ok(Adaptation { turned: rewrites, left_out: omitted, changed })
+    Ok(Adaptation { rewrites, omitted, changed })
 }
 
 /// Removes sampling parameters that the model does not support. A parameter set to its default is not reported as
@@ -177,7 +177,7 @@ fn emulate_forced_tool(
     rewrites: &mut Rewrites,
     omitted: &mut Vec<Cow<'static, str>>,
 ) {
-    let Some(ToolChoice::Any(names)) = &request.choice else { return };
+    let Some(ToolChoice::Any(names)) = &request.tool_choice else { return };
     if profile.model.forced_tools || request.tools.is_empty() {
         return;
     }
@@ -189,14 +189,14 @@ fn emulate_forced_tool(
             format!("<system-reminder>\nAnswer with a call of one of your tools{tool_list}.\n</system-reminder>");
         // Append the instruction at the end so that the preceding prompt can still be read from the cache.
         request.push_part(Role::User, Part::Text(instruction.into()));
-        request.choice = Some(ToolChoice::Auto);
+        request.tool_choice = Some(ToolChoice::Auto);
         omitted.push("tool_choice".into());
         return;
     };
     let schema = schema.clone().unwrap_or_else(|| schema::NO_ARGUMENTS.to_owned());
     request.format = Format::Schema { name: None, schema, strict: None };
-    rewrites.forced = Some(name.clone());
-    (request.tools, request.choice, request.parallel) = (Vec::new(), None, None);
+    rewrites.forced_tool = Some(name.clone());
+    (request.tools, request.tool_choice, request.parallel_tool_calls) = (Vec::new(), None, None);
 }
 
 /// Returns whether `turn` is an assistant turn without tool calls, which the model could continue.
@@ -252,7 +252,7 @@ fn hoist_result_media(parts: &mut Vec<Part>) {
 fn rename_tools(request: &mut Request, max_len: usize, rewrites: &mut Rewrites) {
     for tool in &mut request.tools {
         if let Some(short) = sanitize_name(&tool.name, max_len) {
-            rewrites.names.push((short.clone(), std::mem::replace(&mut tool.name, short)));
+            rewrites.renamed_tools.push((short.clone(), std::mem::replace(&mut tool.name, short)));
         }
     }
     let rename = |name: &mut String| {
@@ -260,7 +260,7 @@ fn rename_tools(request: &mut Request, max_len: usize, rewrites: &mut Rewrites) 
             *name = short;
         }
     };
-    if let Some(ToolChoice::Any(names)) = &mut request.choice {
+    if let Some(ToolChoice::Any(names)) = &mut request.tool_choice {
         names.iter_mut().for_each(rename);
     }
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {

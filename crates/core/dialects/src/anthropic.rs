@@ -41,7 +41,7 @@ impl FieldNames for MessagesFields {
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     let outline = parse_count_outline(body)?;
-    if outline.head.output_max.is_none() {
+    if outline.params.output_max.is_none() {
         return Err(Error::invalid("max_tokens", "Missing required parameter: 'max_tokens'."));
     }
     Ok(outline)

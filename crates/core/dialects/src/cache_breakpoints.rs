@@ -47,7 +47,7 @@ pub(crate) fn insert(request: &mut Request, changes: RequestChanges<'_>) {
             (was_there || is_conversation, is_conversation)
         }
     };
-    let mark = || Part::Mark(EPHEMERAL_CONTROL.to_owned());
+    let mark = || Part::CacheBreakpoint(EPHEMERAL_CONTROL.to_owned());
     if beginning && let Some(turn) = request.turns.iter_mut().rfind(|turn| turn.role == Role::System) {
         turn.parts.push(mark());
     }
@@ -58,7 +58,7 @@ pub(crate) fn insert(request: &mut Request, changes: RequestChanges<'_>) {
 }
 
 fn is_breakpoint(part: &Part) -> bool {
-    matches!(part, Part::Mark(_))
+    matches!(part, Part::CacheBreakpoint(_))
 }
 
 /// Hashes the prefix that requests from the same application share: the model, the tools and the system prompt.

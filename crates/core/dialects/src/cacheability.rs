@@ -43,7 +43,7 @@ const URL_FIELDS: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
 /// Returns the reason that a response depends on more than the request itself, or `None` if it does not.
 pub fn uncacheable_reason(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
-    if outline.kind.is_some_and(|kind| !kind.is_repeatable) {
+    if outline.kind.is_some_and(|kind| !kind.is_cacheable) {
         return Some("kind");
     }
     let Ok(Members(members)) = serde_json::from_slice(body) else { return Some("body") };
@@ -68,45 +68,45 @@ pub struct SentResponse {
     /// Whether the response was streamed.
     pub is_stream: bool,
     /// Whether the output token limit was lower than the client requested.
-    pub is_shortened: bool,
+    pub is_cap_lowered: bool,
 }
 
 impl SentResponse {
     /// Returns whether the response completed normally: without an error or a tool call, not withheld, and not
     /// truncated by a lowered limit.
     pub fn is_complete(&self, body: &Bytes) -> bool {
-        let mut seen = EventCollector { reader: Reader::new(self.wire, ""), events: Vec::new(), is_broken: false };
+        let mut seen = EventCollector { reader: Reader::new(self.wire, ""), events: Vec::new(), is_malformed: false };
         let has_turns = !self.wire.is_embedding();
         if self.is_stream {
             let mut scanner = Scanner::new(usize::MAX);
-            seen.is_broken |= scanner.push(body.clone(), &mut seen).is_err();
+            seen.is_malformed |= scanner.push(body.clone(), &mut seen).is_err();
             scanner.finish(&mut seen);
         } else if has_turns {
-            seen.is_broken = seen.reader.parse_response(body, &mut seen.events).is_err();
+            seen.is_malformed = seen.reader.parse_response(body, &mut seen.events).is_err();
         }
         let is_bad = |event: &Event| match event {
             Event::Failed(_) | Event::Open(Block::Tool { .. } | Block::Refusal) => true,
             Event::Stop(StopReason::End | StopReason::Sequence(_)) => false,
-            Event::Stop(StopReason::Length) => self.is_shortened,
+            Event::Stop(StopReason::Length) => self.is_cap_lowered,
             Event::Stop(_) => true,
             _ => false,
         };
         let has_ended = seen.events.iter().any(|event| matches!(event, Event::Stop(_)));
-        !body.is_empty() && !seen.is_broken && !seen.events.iter().any(is_bad) && (has_ended || !has_turns)
+        !body.is_empty() && !seen.is_malformed && !seen.events.iter().any(is_bad) && (has_ended || !has_turns)
     }
 }
 
 struct EventCollector {
     reader: Reader,
     events: Vec<Event>,
-    is_broken: bool,
+    is_malformed: bool,
 }
 
 impl EventInspector for EventCollector {
     fn inspect(&mut self, data: &[u8]) -> EventAction {
-        self.is_broken |= self.reader.parse_event(data, &mut self.events).is_err();
+        self.is_malformed |= self.reader.parse_event(data, &mut self.events).is_err();
         self.events.retain(|event| !matches!(event, Event::Delta(_)));
-        EventAction::All
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {
@@ -149,7 +149,7 @@ mod tests {
             (end("content_filter"), false, false),
             ("data: {\"error\":{\"message\":\"melted\"}}\n\n".to_owned(), false, false),
         ] {
-            let given = SentResponse { wire: Wire::Chat, is_stream: true, is_shortened };
+            let given = SentResponse { wire: Wire::Chat, is_stream: true, is_cap_lowered: is_shortened };
             assert_eq!(given.is_complete(&format!("{words}{rest}data: [DONE]\n\n").into()), expected, "{rest}");
         }
     }

@@ -41,9 +41,9 @@ pub struct RequestParams {
     /// The number of choices requested, at least 1.
     pub choices: u64,
     /// The reasoning tokens that the client allows in addition to the output, used if no limit covers both.
-    pub thinking: u64,
+    pub thinking_tokens: u64,
     /// The requested OpenAI service tier.
-    pub service: RequestedTier,
+    pub service_tier: RequestedTier,
 }
 
 /// The values of OpenAI's `service_tier` that the gateway distinguishes.
@@ -51,7 +51,7 @@ pub struct RequestParams {
 pub enum RequestedTier {
     /// The field is omitted, or is `auto`, `default` or any other value.
     #[default]
-    Usual,
+    Standard,
     /// The highest priority that the API key allows.
     Priority,
     /// Two priority levels lower than usual.
@@ -98,13 +98,13 @@ pub struct ResponseSummary {
     /// The last usage that the upstream reported.
     pub usage: Option<Usage>,
     /// The usage reported by an endpoint other than chat and embeddings.
-    pub told: ReportedUsage,
+    pub endpoint_usage: ReportedUsage,
     /// Whether a choice has reported a finish reason.
     pub finished: bool,
     /// Whether the end-of-stream marker has arrived.
     pub done: bool,
     /// The gateway's own count of output tokens.
-    pub written: Meter,
+    pub output_meter: Meter,
     /// The billing details other than tokens.
     pub(crate) extras: BillingExtras,
     /// Provider-run tools that the stream has announced.
@@ -118,10 +118,10 @@ impl ResponseSummary {
     pub fn new(written: Meter) -> Self {
         Self {
             usage: None,
-            told: ReportedUsage::default(),
+            endpoint_usage: ReportedUsage::default(),
             finished: false,
             done: false,
-            written,
+            output_meter: written,
             extras: BillingExtras::default(),
             tools_started: HostedCalls::default(),
             audio_bytes: 0,
@@ -131,8 +131,8 @@ impl ResponseSummary {
     /// Updates the summary with an event.
     pub fn record(&mut self, event: &Event) {
         match event {
-            Event::Open(Block::Tool { name, .. }) => self.written.add_buffered(TokenSource::Text(name)),
-            Event::Delta(text) => self.written.add_buffered(TokenSource::Text(text)),
+            Event::Open(Block::Tool { name, .. }) => self.output_meter.add_buffered(TokenSource::Text(name)),
+            Event::Delta(text) => self.output_meter.add_buffered(TokenSource::Text(text)),
             Event::Stop(_) => self.finished = true,
             Event::Usage(usage) => self.usage = Some(usage.clone()),
             Event::ProviderTool(tool) => self.tools_started.add(*tool),
@@ -158,7 +158,7 @@ impl ResponseSummary {
         let reported = Usage { hosted: reported.hosted.max(started).max(self.extras.hosted), ..reported };
         let audio = self.audio_bytes.div_ceil(AUDIO_BYTES_PER_TOKEN);
         // The meter counts base64 at four bytes per token.
-        let written = self.written.tokens().saturating_sub(self.audio_bytes / 4) + audio;
+        let written = self.output_meter.tokens().saturating_sub(self.audio_bytes / 4) + audio;
         // Some providers report the input at the start and the output only at the end.
         match written.min(used_max.saturating_sub(prompt_counted)) {
             written if written > reported.completion => {
@@ -177,9 +177,9 @@ const AUDIO_BYTES_PER_TOKEN: u64 = 3_200;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventAction {
     /// Forward the event unchanged.
-    All,
+    Forward,
     /// Drop the event, because the client did not request it.
-    Nothing,
+    Discard,
     /// Forward the event without this byte range, which the client did not request.
-    Without(std::ops::Range<usize>),
+    ForwardWithout(std::ops::Range<usize>),
 }

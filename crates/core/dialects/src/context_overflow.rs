@@ -37,7 +37,7 @@ pub struct ContextOverflow {
     /// The requested output token limit, if the input and the limit together exceed the context window.
     pub output: Option<u64>,
     /// The model's context window.
-    pub most: Option<u64>,
+    pub context_window: Option<u64>,
 }
 
 impl ContextOverflow {
@@ -49,21 +49,23 @@ impl ContextOverflow {
                 || PHRASES.iter().any(|phrase| text.contains(phrase)));
         is_overflow.then(|| match extract_numbers(&text)[..] {
             [prompt, output, context_window, ..] if text.contains('+') => {
-                Self { prompt: Some(prompt), output: Some(output), most: Some(context_window) }
+                Self { prompt: Some(prompt), output: Some(output), context_window: Some(context_window) }
             }
             [context_window, needed, prompt, output, ..] if prompt.saturating_add(output) == needed => {
-                Self { prompt: Some(prompt), output: Some(output), most: Some(context_window) }
+                Self { prompt: Some(prompt), output: Some(output), context_window: Some(context_window) }
             }
             // The request was rejected for exceeding the limit, so the larger number is the input length.
-            [one, other, ..] => Self { prompt: Some(one.max(other)), output: None, most: Some(one.min(other)) },
-            [context_window] => Self { most: Some(context_window), ..Self::default() },
+            [one, other, ..] => {
+                Self { prompt: Some(one.max(other)), output: None, context_window: Some(one.min(other)) }
+            }
+            [context_window] => Self { context_window: Some(context_window), ..Self::default() },
             [] => Self::default(),
         })
     }
 
     /// Returns the error message that clients of `family` recognize, or `None` if they rely only on [`CODE`].
     pub fn client_message(self, family: Family) -> Option<String> {
-        let known = self.prompt.zip(self.most);
+        let known = self.prompt.zip(self.context_window);
         match family {
             Family::Openai => None,
             Family::Anthropic => Some(match (known, self.output) {

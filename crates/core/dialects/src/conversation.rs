@@ -11,9 +11,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conversation {
     /// The hash of the first user turn. Many conversations may share this hash.
-    pub begun: u64,
+    pub first_turn_hash: u64,
     /// The hash of the first user turn and the first model response, or `None` if the model has not responded yet.
-    pub answered: Option<u64>,
+    pub first_exchange_hash: Option<u64>,
 }
 
 impl Conversation {
@@ -28,7 +28,7 @@ impl Conversation {
             hash_turn(&response, &mut hash);
             hash.finish()
         });
-        Some(Self { begun: first_turn_hash, answered: first_exchange_hash })
+        Some(Self { first_turn_hash, first_exchange_hash })
     }
 }
 
@@ -72,17 +72,20 @@ mod tests {
             json!({"role": "user", "content": [{"type": "text", "text": "a", "cache_control": {"type": "ephemeral"}}]});
         let later = identify(Wire::Anthropic, &json!({"messages": [marked, model, user("c")]})).unwrap();
         let other = identify(Wire::Chat, &json!({"messages": [user("other")]})).unwrap();
-        assert_eq!((first.answered, other.answered), (None, None));
-        assert_eq!(first.begun, later.begun);
-        assert_ne!(first.begun, other.begun);
+        assert_eq!((first.first_exchange_hash, other.first_exchange_hash), (None, None));
+        assert_eq!(first.first_turn_hash, later.first_turn_hash);
+        assert_ne!(first.first_turn_hash, other.first_turn_hash);
         let another = json!({"messages": [user("a"), {"role": "assistant", "content": "other"}]});
         let another = identify(Wire::Chat, &another).unwrap();
-        assert_eq!((another.begun, another.answered == later.answered), (later.begun, false));
+        assert_eq!(
+            (another.first_turn_hash, another.first_exchange_hash == later.first_exchange_hash),
+            (later.first_turn_hash, false)
+        );
         let gemini = json!({"contents": [{"parts": [{"text": "a"}]}, {"role": "model", "parts": [{"text": "b"}]}]});
-        assert!(identify(Wire::Gemini, &gemini).unwrap().answered.is_some());
+        assert!(identify(Wire::Gemini, &gemini).unwrap().first_exchange_hash.is_some());
         let agent =
             json!({"input": [user("a"), {"type": "function_call", "call_id": "c", "name": "f", "arguments": "{}"}]});
-        assert!(identify(Wire::Responses, &agent).unwrap().answered.is_some());
+        assert!(identify(Wire::Responses, &agent).unwrap().first_exchange_hash.is_some());
         assert_eq!(identify(Wire::Responses, &json!({"input": "a"})), None);
     }
 }

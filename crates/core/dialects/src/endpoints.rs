@@ -30,9 +30,9 @@ pub struct EndpointKind {
     /// The path relative to the base URL, both on the gateway and at providers.
     pub path: &'static str,
     /// Whether providers serve the path outside their API version prefix.
-    pub is_beside_version: bool,
+    pub is_unversioned: bool,
     /// The way that clients send a request.
-    pub sent: RequestEncoding,
+    pub encoding: RequestEncoding,
     /// The wire format of the stream events. The embeddings format is used for all endpoint types without conversation
     /// turns.
     pub wire: Wire,
@@ -41,21 +41,21 @@ pub struct EndpointKind {
     /// The model to use if the request has no `model` field.
     pub default_model: Option<&'static str>,
     /// The required fields. A request must contain at least one of them.
-    needs: &'static [&'static str],
+    required_fields: &'static [&'static str],
     /// The fields that contain model input.
-    texts: &'static [&'static str],
+    text_fields: &'static [&'static str],
     /// The field that limits output tokens, if the model determines the length of the response.
-    pub cap: Option<&'static str>,
+    pub output_cap_field: Option<&'static str>,
     /// The unit that is counted in addition to tokens.
     pub unit: Unit,
     /// The JSON pointers at which a response reports the number of units. An array counts as its length.
-    told: &'static [&'static str],
+    amount_pointers: &'static [&'static str],
     /// The function that computes the worst-case usage to reserve.
-    worst: fn(&RequestView<'_>) -> WorstCaseUsage,
+    estimate_worst_case: fn(&RequestView<'_>) -> WorstCaseUsage,
     /// The type of content in a response.
-    pub gives: OutputKind,
+    pub output: OutputKind,
     /// Whether a response can be reused for an identical request.
-    pub is_repeatable: bool,
+    pub is_cacheable: bool,
 }
 
 impl PartialEq for EndpointKind {
@@ -113,9 +113,9 @@ pub enum OutputKind {
     /// Text and numbers.
     Text,
     /// Images embedded in JSON.
-    Pictures,
+    Images,
     /// Audio, which is forwarded as it arrives.
-    Sound,
+    Audio,
     /// Data that the server returns without running the model. It is free unless a per-request price is set.
     Lookup,
 }
@@ -138,6 +138,6 @@ impl EndpointKind {
 
     /// Returns whether responses are relayed in the same way as chat responses.
     pub fn is_like_chat(&self) -> bool {
-        self.wire == Wire::Chat && self.sent != RequestEncoding::Socket
+        self.wire == Wire::Chat && self.encoding != RequestEncoding::Socket
     }
 }

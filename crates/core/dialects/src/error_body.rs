@@ -72,7 +72,7 @@ pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
 
 /// Maps an HTTP status for `family`. Each family has its own status for overload errors.
 pub fn status(status: u16, family: Family) -> u16 {
-    if matches!(status, 503 | 529) { family.vendor().overloaded } else { status }
+    if matches!(status, 503 | 529) { family.vendor().overloaded_status } else { status }
 }
 
 /// Returns Anthropic's error type for an HTTP status.

@@ -92,7 +92,7 @@ struct UsageFields<'a> {
 pub fn detect_failed_response(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedResponse> {
     let has = |mark: &str| memmem::find(body, mark.as_bytes()).is_some();
     let is_passed = client == wire;
-    let marks = if is_passed { &["\"error\""][..] } else { wire.family().vendor().failure_marks };
+    let marks = if is_passed { &["\"error\""][..] } else { wire.family().vendor().failure_markers };
     if !marks.iter().any(|mark| has(mark)) && !has_no_choices(wire, body) {
         return None;
     }

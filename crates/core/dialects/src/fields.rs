@@ -28,14 +28,14 @@ const PATH_MAX: usize = 64;
 /// A JSON object whose fields are consumed one at a time.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
-    place: Rc<ValueLocation<'a>>,
+    location: Rc<ValueLocation<'a>>,
     members: Vec<(Cow<'a, str>, &'a str)>,
 }
 
 /// A raw JSON value and its location in the request.
 #[derive(Debug)]
 pub(crate) struct JsonNode<'a> {
-    place: ValueLocation<'a>,
+    location: ValueLocation<'a>,
     pub(crate) raw: &'a str,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
 
     /// Returns the path of a field of this object.
     pub(crate) fn path(&self, name: &str) -> String {
-        self.place.child(PathSegment::Member(name.to_owned().into())).to_string()
+        self.location.child(PathSegment::Member(name.to_owned().into())).to_string()
     }
 
     /// Consumes a field and returns its raw value. The last duplicate wins, and `null` is treated as absent.
@@ -73,7 +73,7 @@ impl<'a> Fields<'a> {
     /// Consumes a field and returns its value together with its location.
     pub(crate) fn value(&mut self, name: &str) -> Option<JsonNode<'a>> {
         let (name, raw) = self.take_named(name)?;
-        Some(JsonNode { place: self.place.child(PathSegment::Member(name)), raw })
+        Some(JsonNode { location: self.location.child(PathSegment::Member(name)), raw })
     }
 
     /// Consumes a string field.
@@ -208,7 +208,7 @@ impl<'a> Fields<'a> {
 
     /// Records a field as omitted.
     pub(crate) fn omit(&self, name: &str) {
-        let mut known = self.place.whole.left_out.borrow_mut();
+        let mut known = self.location.context.omitted.borrow_mut();
         if known.len() < PATHS_MAX {
             let path = sanitize_path(&self.path(name));
             if !known.contains(&path) {
@@ -219,36 +219,36 @@ impl<'a> Fields<'a> {
 
     /// Finishes reading a request and returns the paths of all omitted fields, including fields of nested objects.
     pub(crate) fn into_omitted(self) -> impl Iterator<Item = Cow<'static, str>> {
-        let whole = self.place.whole.clone();
+        let whole = self.location.context.clone();
         self.omit_rest();
-        whole.left_out.take().into_iter().map(Cow::Owned)
+        whole.omitted.take().into_iter().map(Cow::Owned)
     }
 }
 
 impl<'a> JsonNode<'a> {
     /// Creates a standalone value with the path `at`.
     pub(crate) fn new(at: impl Into<String>, raw: &'a str) -> Self {
-        Self { place: ValueLocation::root(at.into(), ValueIndex::default()), raw }
+        Self { location: ValueLocation::root(at.into(), ValueIndex::default()), raw }
     }
 
     /// Creates the root value of a request that will be read in full.
     pub(crate) fn root(body: &'a str) -> Self {
-        Self { place: ValueLocation::root(String::new(), ValueIndex::build(body)), raw: body }
+        Self { location: ValueLocation::root(String::new(), ValueIndex::build(body)), raw: body }
     }
 
     /// Returns the path of the value.
     pub(crate) fn path(&self) -> String {
-        self.place.to_string()
+        self.location.to_string()
     }
 
     /// Parses the value as an object.
     pub(crate) fn fields(&self) -> Result<Fields<'a>, Error> {
-        if self.place.depth > DEPTH_MAX {
+        if self.location.depth > DEPTH_MAX {
             return Err(type_error(&self.path(), "a less deeply nested value"));
         }
-        let members = Members::parse_indexed(self.raw, &self.place.whole.ends);
+        let members = Members::parse_indexed(self.raw, &self.location.context.value_index);
         let Members(members) = members.ok_or_else(|| type_error(&self.path(), "an object"))?;
-        Ok(Fields { place: Rc::new(self.place.clone()), members })
+        Ok(Fields { location: Rc::new(self.location.clone()), members })
     }
 
     /// Parses the value as a protobuf JSON object.
@@ -264,13 +264,13 @@ impl<'a> JsonNode<'a> {
 
     /// Parses the value as an array and returns its elements.
     pub(crate) fn elements(&self) -> Result<Vec<JsonNode<'a>>, Error> {
-        let values =
-            json::elements(self.raw, &self.place.whole.ends).ok_or_else(|| type_error(&self.path(), "an array"))?;
-        let array = Rc::new(self.place.clone());
+        let values = json::elements(self.raw, &self.location.context.value_index)
+            .ok_or_else(|| type_error(&self.path(), "an array"))?;
+        let array = Rc::new(self.location.clone());
         Ok(values
             .into_iter()
             .enumerate()
-            .map(|(at, raw)| JsonNode { place: array.child(PathSegment::Element(at)), raw })
+            .map(|(at, raw)| JsonNode { location: array.child(PathSegment::Element(at)), raw })
             .collect())
     }
 

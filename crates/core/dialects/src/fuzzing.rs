@@ -37,7 +37,7 @@ const EMBEDDINGS: [&str; 6] = [
 /// A fixture with one input and its expected translations.
 pub(crate) struct Case {
     pub(crate) name: String,
-    pub(crate) said: String,
+    pub(crate) input: String,
     /// The expected translations, each paired with the name of its API format.
     pub(crate) expected: Vec<(String, String)>,
 }
@@ -47,7 +47,7 @@ pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for line in text.lines() {
         if let Some(name) = line.strip_prefix("== ") {
-            cases.push(Case { name: name.to_owned(), said: String::new(), expected: Vec::new() });
+            cases.push(Case { name: name.to_owned(), input: String::new(), expected: Vec::new() });
             continue;
         }
         let case = cases.last_mut().expect("a file begins with a case");
@@ -55,7 +55,7 @@ pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
             case.expected.push((format_name.to_owned(), String::new()));
             continue;
         }
-        let text = case.expected.last_mut().map_or(&mut case.said, |(_, text)| text);
+        let text = case.expected.last_mut().map_or(&mut case.input, |(_, text)| text);
         text.push_str(line);
         text.push('\n');
     }
@@ -81,7 +81,8 @@ pub fn seeds(folder: &str, dialect: &str) -> Vec<String> {
     }
     let path = format!("src/tests/fixtures/{folder}/{dialect}.txt");
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("there are fixtures");
-    let mut inputs: Vec<(String, String)> = parse_cases(&text).into_iter().map(|case| (case.name, case.said)).collect();
+    let mut inputs: Vec<(String, String)> =
+        parse_cases(&text).into_iter().map(|case| (case.name, case.input)).collect();
     if inputs[0].0 == "base" {
         let base = inputs.remove(0).1;
         inputs.iter_mut().for_each(|(_, inputs)| *inputs = merge_case(&base, inputs));
@@ -110,9 +111,9 @@ fn meta() -> ResponseMeta {
         model: "m".into(),
         wants_usage: true,
         is_array: false,
-        echo,
+        echoed_fields: echo,
         namespaces,
-        custom,
+        custom_tools: custom,
     }
 }
 
@@ -127,7 +128,7 @@ pub fn request(dialect: &str, bytes: &[u8]) {
     outline.count_prompt(bytes, Meter::new(Tokenizer::Bytes));
     let body = Bytes::copy_from_slice(bytes);
     for (name, to) in NAMES {
-        let output_max = outline.head.output_max;
+        let output_max = outline.params.output_max;
         let changes = RequestChanges {
             model: "up",
             output_max,
@@ -216,27 +217,27 @@ pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
 struct StreamCheck {
     reader: Reader,
     events: Vec<Event>,
-    seen: ResponseSummary,
-    broken: bool,
+    summary: ResponseSummary,
+    is_malformed: bool,
 }
 
 impl EventInspector for StreamCheck {
     fn inspect(&mut self, data: &[u8]) -> EventAction {
-        if !self.broken {
-            self.broken = self.reader.parse_event(data, &mut self.events).is_err();
+        if !self.is_malformed {
+            self.is_malformed = self.reader.parse_event(data, &mut self.events).is_err();
         }
-        summary::read_event(data, true, &mut self.seen)
+        summary::read_event(data, true, &mut self.summary)
     }
 
     fn is_done(&self) -> bool {
-        self.seen.done
+        self.summary.done
     }
 }
 
 fn parse_stream(wire: Wire, bytes: &[u8], cuts: &[usize]) -> Vec<Event> {
     let summary = ResponseSummary::new(Meter::new(Tokenizer::Bytes));
     let mut listening =
-        StreamCheck { reader: Reader::new(wire, "s"), events: Vec::new(), seen: summary, broken: false };
+        StreamCheck { reader: Reader::new(wire, "s"), events: Vec::new(), summary, is_malformed: false };
     let mut scanner = Scanner::new(EVENT_BYTES_MAX);
     let mut at: Vec<usize> = cuts.iter().map(|cut| cut % (bytes.len() + 1)).collect();
     at.extend([0, bytes.len()]);

@@ -35,7 +35,7 @@ pub(crate) struct ChunkBoundaries(Vec<ChunkBoundary>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ChunkBoundary {
     /// The offset of the comma at the cut.
-    at: usize,
+    offset: usize,
     /// The hash of the stretch since the previous cut, if available.
     hash: Option<TextHash>,
 }
@@ -46,15 +46,15 @@ impl ChunkBoundaries {
     /// Returns the offset of the comma to resume from. This is a later comma if the elements before it are in the
     /// cache.
     pub(crate) fn handle_comma(&mut self, text: &[u8], start: usize, mut at: usize) -> usize {
-        let last = self.0.last().map_or(0, |cut| cut.at);
+        let last = self.0.last().map_or(0, |cut| cut.offset);
         if at < last + BYTES_MIN {
             return at;
         }
         let hash = (last > start).then(|| cache_chunk(&text[last + 1..at])).flatten();
-        self.0.push(ChunkBoundary { at, hash });
+        self.0.push(ChunkBoundary { offset: at, hash });
         while let Some((length, hash)) = lookup_chunk(&text[at + 1..]) {
             at += 1 + length;
-            self.0.push(ChunkBoundary { at, hash: Some(hash) });
+            self.0.push(ChunkBoundary { offset: at, hash: Some(hash) });
         }
         at
     }
@@ -62,12 +62,12 @@ impl ChunkBoundaries {
     /// Splits a field's value into stretches. Yields the entire value if it has no cuts, and runs of its elements
     /// otherwise.
     pub(crate) fn chunks(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
-        let place = |at: usize| self.0.partition_point(|cut| cut.at < at);
+        let place = |at: usize| self.0.partition_point(|cut| cut.offset < at);
         let cuts = &self.0[place(value.start)..place(value.end)];
         let bracket = usize::from(!cuts.is_empty());
-        let starts = [value.start + bracket].into_iter().chain(cuts.iter().map(|cut| cut.at + 1));
-        let ends = cuts.iter().copied().chain([ChunkBoundary { at: value.end - bracket, hash: None }]);
-        starts.zip(ends).map(|(start, end)| (start..end.at, end.hash))
+        let starts = [value.start + bracket].into_iter().chain(cuts.iter().map(|cut| cut.offset + 1));
+        let ends = cuts.iter().copied().chain([ChunkBoundary { offset: value.end - bracket, hash: None }]);
+        starts.zip(ends).map(|(start, end)| (start..end.offset, end.hash))
     }
 }
 
@@ -155,7 +155,7 @@ mod tests {
         ) {
             let mut text = turns("differs", &lengths);
             let cuts = read(&text).0.unwrap().0;
-            let at = if is_at_cut { place.get(&cuts).at } else { place.index(text.len()) };
+            let at = if is_at_cut { place.get(&cuts).offset } else { place.index(text.len()) };
             text.replace_range(at..=at, other);
             prop_assert_eq!(read(&text).0.is_some(), serde_json::from_str::<IgnoredAny>(&text).is_ok());
         }

@@ -163,7 +163,7 @@ pub(crate) fn visit_value(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn 
                 FieldKind::Blob => sink(TokenSource::Opaque(if raw == "null" { 0 } else { raw.len() })),
                 FieldKind::Source => sink(classify_source(raw)),
                 FieldKind::Raw => sink(TokenSource::Text(raw)),
-                FieldKind::Mark | FieldKind::Content => {}
+                FieldKind::Metadata | FieldKind::Content => {}
             }
             Some(())
         })?,
@@ -179,7 +179,7 @@ pub(crate) fn visit_value(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn 
 
 enum FieldKind {
     Role,
-    Mark,
+    Metadata,
     Image,
     Blob,
     /// The source of an image, a text file or another file.
@@ -210,7 +210,7 @@ impl FieldKind {
         match name {
             "role" => Self::Role,
             "type" | "id" | "tool_call_id" | "tool_use_id" | "call_id" | "index" | "detail" | "cache_control"
-            | "status" | "signature" | "thoughtSignature" | "thought_signature" => Self::Mark,
+            | "status" | "signature" | "thoughtSignature" | "thought_signature" => Self::Metadata,
             "image_url" => Self::Image,
             "input_audio" | "file" | "audio" | "file_data" | "encrypted_content" => Self::Blob,
             "source" | "inlineData" | "inline_data" | "fileData" | "image" => Self::Source,

@@ -178,17 +178,17 @@ pub struct ResponseMeta {
     /// Whether a streaming response is framed as a JSON array.
     pub is_array: bool,
     /// The request fields that the response echoes, as names and JSON values.
-    pub echo: Vec<(&'static str, String)>,
+    pub echoed_fields: Vec<(&'static str, String)>,
     /// The tool namespaces of the request, if its format supports them.
     pub namespaces: Vec<String>,
     /// The names of the request's custom tools, which take free-form text input, if its format supports them.
-    pub custom: Vec<String>,
+    pub custom_tools: Vec<String>,
 }
 
 impl ResponseMeta {
     /// Returns whether `block` is a call to a custom tool, which takes free-form text input.
     fn is_custom(&self, block: &Block) -> bool {
-        matches!(block, Block::Tool { name, .. } if self.custom.contains(name))
+        matches!(block, Block::Tool { name, .. } if self.custom_tools.contains(name))
     }
 }
 
@@ -290,9 +290,9 @@ impl Wire {
             Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => embed::parse_outline(route.wire, body)?,
         };
         if let Some(model) = &route.model {
-            outline.head.model.clone_from(model);
+            outline.params.model.clone_from(model);
         }
-        outline.head.stream |= route.stream;
+        outline.params.stream |= route.stream;
         Ok(outline)
     }
 
@@ -316,13 +316,13 @@ impl Wire {
 /// A parser that converts a streaming or non-streaming upstream response into format-independent events.
 #[derive(Debug)]
 pub struct Reader {
-    reading: FormatReader,
-    turned: Rewrites,
+    format_reader: FormatReader,
+    rewrites: Rewrites,
     /// The seed for generating IDs that the upstream does not provide.
     seed: String,
     /// The filter that ends the response at stop sequences that the model does not support.
-    cutter: Option<StopFilter>,
-    halves: SurrogateJoiner,
+    stop_filter: Option<StopFilter>,
+    surrogates: SurrogateJoiner,
 }
 
 #[derive(Debug)]
@@ -345,25 +345,25 @@ impl Reader {
             }
         };
         Self {
-            reading: format_reader,
-            turned: Rewrites::default(),
+            format_reader,
+            rewrites: Rewrites::default(),
             seed: seed.to_owned(),
-            cutter: None,
-            halves: SurrogateJoiner::default(),
+            stop_filter: None,
+            surrogates: SurrogateJoiner::default(),
         }
     }
 
     /// Configures the reader to reverse the rewrites that were applied to the request.
     #[must_use]
     pub fn with_rewrites(self, rewrites: Rewrites) -> Self {
-        Self { cutter: StopFilter::new(&rewrites.stop_words), turned: rewrites, ..self }
+        Self { stop_filter: StopFilter::new(&rewrites.stop_sequences), rewrites, ..self }
     }
 
     fn revert_rewrites(&mut self, events: &mut Vec<Event>, from: usize) {
-        if !self.turned.is_empty() {
-            events[from..].iter_mut().for_each(|event| self.turned.revert(event, &self.seed));
+        if !self.rewrites.is_empty() {
+            events[from..].iter_mut().for_each(|event| self.rewrites.revert(event, &self.seed));
         }
-        if let Some(stop_filter) = &mut self.cutter {
+        if let Some(stop_filter) = &mut self.stop_filter {
             stop_filter.apply(events, from);
         }
     }
@@ -379,10 +379,10 @@ impl Reader {
         if !text.starts_with('{') && text != "[DONE]" {
             return Ok(());
         }
-        let joined = self.halves.join(text);
+        let joined = self.surrogates.join(text);
         let text = &*joined;
         let known = out.len();
-        let read = match &mut self.reading {
+        let read = match &mut self.format_reader {
             FormatReader::Chat(reader) => reader.read(text, out),
             FormatReader::Anthropic(reader) => reader.parse_event(text, out),
             FormatReader::Gemini(reader) => reader.read(text, out),
@@ -402,7 +402,7 @@ impl Reader {
             return Err("is not a JSON object");
         }
         let known = out.len();
-        let read = match &mut self.reading {
+        let read = match &mut self.format_reader {
             FormatReader::Chat(reader) => reader.parse_response(text, out),
             FormatReader::Anthropic(reader) => reader.parse_response(text, out),
             FormatReader::Gemini(reader) => reader.read(text, out),
@@ -414,12 +414,12 @@ impl Reader {
 
     /// Takes the complete response object that the upstream sent at the end of the stream, if the format has one.
     pub fn take_response(&mut self) -> Option<String> {
-        if let FormatReader::Responses(reader) = &mut self.reading { reader.whole.take() } else { None }
+        if let FormatReader::Responses(reader) = &mut self.format_reader { reader.final_response.take() } else { None }
     }
 
     /// Returns the sequence number of the next event, or 0 if the format does not number events.
     pub fn next_sequence(&self) -> u64 {
-        if let FormatReader::Responses(reader) = &self.reading { reader.sequence + 1 } else { 0 }
+        if let FormatReader::Responses(reader) = &self.format_reader { reader.sequence + 1 } else { 0 }
     }
 }
 
@@ -491,7 +491,7 @@ impl Writer {
 
     /// Takes the complete response object that was written, if the format has one.
     pub fn take_response(&mut self) -> Option<String> {
-        if let FormatWriter::Responses(writer) = &mut self.0 { writer.whole.take() } else { None }
+        if let FormatWriter::Responses(writer) = &mut self.0 { writer.final_response.take() } else { None }
     }
 }
 

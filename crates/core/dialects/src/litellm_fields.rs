@@ -34,7 +34,7 @@ pub struct PlainRequest {
     /// The first tag of the request.
     pub tag: Option<String>,
     /// The removed fields that have no equivalent in this gateway.
-    pub left_out: Vec<&'static str>,
+    pub omitted: Vec<&'static str>,
 }
 
 /// Removes the LiteLLM-specific fields from a request. Returns `None` if there are none.
@@ -77,7 +77,7 @@ pub fn strip_litellm_fields(outline: &RequestOutline, body: &[u8]) -> Option<Pla
             }
         }
     });
-    Some(PlainRequest { body: written.into_bytes(), tag, left_out: omitted })
+    Some(PlainRequest { body: written.into_bytes(), tag, omitted })
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
     fn plain(body: &str) -> Option<(String, Option<String>, Vec<&'static str>)> {
         let asked = parse_outline(body.as_bytes()).unwrap();
         let plain = strip_litellm_fields(&asked, body.as_bytes())?;
-        Some((String::from_utf8(plain.body).unwrap(), plain.tag, plain.left_out))
+        Some((String::from_utf8(plain.body).unwrap(), plain.tag, plain.omitted))
     }
 
     #[test]

@@ -291,7 +291,7 @@ impl Model {
             return None;
         }
         let wanted = match thinking {
-            Thinking::Free => return None,
+            Thinking::Adaptive => return None,
             Thinking::Off => match &self.off {
                 Some(word) => return Some(word),
                 None => Effort::Minimal,
@@ -391,8 +391,8 @@ mod tests {
         let effort = |wire, host, model, how| Profile::lookup(wire, host, model).model.effort(how);
         let openai = Some("api.openai.com");
         for (wire, host, model, how, expected) in [
-            (Wire::Anthropic, None, "claude-sonnet-5", Thinking::Effort(Effort::Extra), Some("xhigh")),
-            (Wire::Anthropic, None, "claude-sonnet-4-6", Thinking::Effort(Effort::Extra), Some("high")),
+            (Wire::Anthropic, None, "claude-sonnet-5", Thinking::Effort(Effort::ExtraHigh), Some("xhigh")),
+            (Wire::Anthropic, None, "claude-sonnet-4-6", Thinking::Effort(Effort::ExtraHigh), Some("high")),
             (Wire::Anthropic, None, "claude-sonnet-5", Thinking::Effort(Effort::Minimal), Some("low")),
             (Wire::Anthropic, None, "claude-sonnet-5", Thinking::Off, Some("disabled")),
             (Wire::Anthropic, None, "claude-sonnet-5-5", Thinking::Off, Some("between_tools")),
@@ -401,7 +401,7 @@ mod tests {
             (Wire::Chat, openai, "o3-mini", Thinking::Off, Some("low")),
             (Wire::Chat, openai, "gpt-4.1", Thinking::Effort(Effort::High), None),
             (Wire::Chat, openai, "gpt-6-sol", Thinking::Off, Some("none")),
-            (Wire::Chat, None, "any", Thinking::Free, None),
+            (Wire::Chat, None, "any", Thinking::Adaptive, None),
         ] {
             assert_eq!(effort(wire, host, model, how), expected, "{model} {how:?}");
         }

@@ -108,7 +108,7 @@ mod tests {
             r#", "max_tokens": 5,"max_completion_tokens" :9, "n":3,"stream":true,
                "stream_options":{"include_usage":true},"service_tier":"flex","metadata":{"model":"x","n":77}"#,
         );
-        let request = read(body.as_bytes()).unwrap().head;
+        let request = read(body.as_bytes()).unwrap().params;
         assert_eq!(
             request,
             RequestParams {
@@ -117,8 +117,8 @@ mod tests {
                 wants_usage: true,
                 output_max: Some(9),
                 choices: 3,
-                thinking: 0,
-                service: RequestedTier::Flex
+                thinking_tokens: 0,
+                service_tier: RequestedTier::Flex
             }
         );
     }
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn the_larger_of_duplicate_fields_counts() {
         let body = with(r#","max_tokens":50,"max_tokens":3,"n":4,"n":1,"m\u006fdel":"last""#);
-        let request = read(body.as_bytes()).unwrap().head;
+        let request = read(body.as_bytes()).unwrap().params;
         assert_eq!((request.output_max, request.choices, request.model.as_str()), (Some(50), 4, "last"));
     }
 

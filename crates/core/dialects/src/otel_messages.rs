@@ -94,7 +94,7 @@ impl EventInspector for Collector {
     fn inspect(&mut self, data: &[u8]) -> EventAction {
         // Skip events that cannot be parsed.
         let _ = self.reader.parse_event(data, &mut self.events);
-        EventAction::All
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {
@@ -113,7 +113,7 @@ fn write_part(all: &mut Array<'_>, part: &Part) {
             all.object(|part| _ = part.text("type", "tool_call_response").text("id", id).array("response", put_all));
         }
         Part::Media(media) => write_media(all, media),
-        Part::Redacted(_) | Part::Mark(_) => {}
+        Part::Redacted(_) | Part::CacheBreakpoint(_) => {}
     }
 }
 

@@ -22,10 +22,10 @@ pub struct UpstreamBody {
     /// The serialized request.
     pub body: SegmentedBytes,
     /// The rewrites to reverse in the response.
-    pub turned: Rewrites,
+    pub rewrites: Rewrites,
     /// The omitted fields, which the model does not support and the client can work without. Known fields use OpenAI's
     /// names, and other fields use their paths.
-    pub left_out: Vec<Cow<'static, str>>,
+    pub omitted: Vec<Cow<'static, str>>,
     /// The fields that were changed so that the model accepts them, by OpenAI's names.
     pub changed: Vec<&'static str>,
 }
@@ -56,7 +56,7 @@ pub fn build_upstream_body(
         let body = embed::translate(outline.wire, to, text, changes.model)?;
         return Ok(UpstreamBody { body: Bytes::from(body).into(), ..UpstreamBody::default() });
     }
-    if outline.head.choices > 1 {
+    if outline.params.choices > 1 {
         return Err(fields::unsupported_error(if outline.wire == Wire::Gemini {
             "generationConfig.candidateCount"
         } else {
@@ -73,18 +73,18 @@ pub fn build_upstream_body(
         cache_breakpoints::insert(&mut request, changes);
     }
     let written = match to {
-        Wire::Anthropic => anthropic::write::write_request(&request, &outline.head, changes),
+        Wire::Anthropic => anthropic::write::write_request(&request, &outline.params, changes),
         Wire::Gemini => gemini::write::write_request(&request, changes),
-        Wire::Responses => responses::write::write_request(&request, &outline.head, changes),
+        Wire::Responses => responses::write::write_request(&request, &outline.params, changes),
         Wire::Chat | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
-            openai::write::write_request(&request, &outline.head, changes)
+            openai::write::write_request(&request, &outline.params, changes)
         }
     };
     let written = written.map_err(|error| error.for_client(outline.wire))?;
     Ok(UpstreamBody {
         body: share_memory(body, written.into()),
-        turned: fitted.turned,
-        left_out: fitted.left_out,
+        rewrites: fitted.rewrites,
+        omitted: fitted.omitted,
         changed,
     })
 }

@@ -22,7 +22,7 @@ pub struct Prefixes {
     /// The text length in bytes and the hash of each prefix, shortest first. The last entry covers the full prompt.
     pub hashes: Vec<(u64, u64)>,
     /// Whether the prompt already contains a model response.
-    pub continues: bool,
+    pub is_continuation: bool,
 }
 
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl Prefixes {
         hashes.retain(|&(bytes, _)| bytes > 0);
         hashes.sort_unstable();
         hashes.dedup();
-        Self { hashes, continues: !earlier.is_empty() }
+        Self { hashes, is_continuation: !earlier.is_empty() }
     }
 }
 
@@ -128,7 +128,10 @@ mod tests {
         };
         let first = chat(&[turn("user", "a question")]);
         let turns = [turn("user", "a question"), turn("assistant", "b"), turn("user", "c")];
-        assert_eq!((shared(&first, &chat(&turns)), first.continues, chat(&turns).continues), (710, false, true));
+        assert_eq!(
+            (shared(&first, &chat(&turns)), first.is_continuation, chat(&turns).is_continuation),
+            (710, false, true)
+        );
         assert_eq!(shared(&first, &hash_prefixes(Wire::Anthropic, json!({"messages": turns, "system": system}))), 710);
         assert_eq!(shared(&first, &chat(&[turn("user", "another one")])), 700);
 

@@ -153,13 +153,13 @@ pub struct ToolCap {
     /// The limit of a tool for which the client set none.
     pub default: u32,
     /// The limit that also overrides the client's.
-    pub most: u32,
+    pub max: u32,
 }
 
 impl ToolCap {
     /// Returns the limit of a tool.
     pub fn limit(self, client_cap: Option<u32>) -> u32 {
-        client_cap.unwrap_or(self.default).min(self.most)
+        client_cap.unwrap_or(self.default).min(self.max)
     }
 
     /// Writes the limits into a request. Returns the new body and the name of the field, or `None` if the client's limits already hold.
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_cap_is_added_or_lowered_and_never_raised() {
-        let cap = ToolCap { default: 5, most: 8 };
+        let cap = ToolCap { default: 5, max: 8 };
         for (client, sent) in [
             ("", Some(5)),
             (r#","max_tool_calls":null"#, Some(5)),

@@ -37,20 +37,20 @@ pub struct RequestOutline {
     /// The number of prompts in the request that are each completed separately.
     pub prompt_count: u64,
     /// The request parameters that the gateway needs.
-    pub head: RequestParams,
+    pub params: RequestParams,
     /// The offset just after the opening brace of the body.
-    pub(super) open: usize,
-    pub(super) models: Vec<Range<usize>>,
+    pub(super) fields_start: usize,
+    pub(super) model_ranges: Vec<Range<usize>>,
     /// Whether a field besides `model` can make an upstream use another model.
     pub has_extra_model_fields: bool,
     pub(super) caps: Vec<OutputCapField>,
     /// The objects that should contain the output token limit but omit it.
-    pub(super) homes: Vec<OutputCapParent>,
+    pub(super) cap_parents: Vec<OutputCapParent>,
     pub(super) stream_options: Vec<Range<usize>>,
     prompts: Vec<NamedRange>,
     schemas: Vec<NamedRange>,
-    others: Vec<NamedRange>,
-    cuts: ChunkBoundaries,
+    other_fields: Vec<NamedRange>,
+    chunk_boundaries: ChunkBoundaries,
 }
 
 /// The name of a top-level field and the byte range of its value.
@@ -65,7 +65,7 @@ pub(super) struct OutputCapField {
 #[derive(Clone, Debug)]
 pub(super) struct OutputCapParent {
     /// The offset just after the opening brace of the object.
-    pub(super) open: usize,
+    pub(super) fields_start: usize,
     pub(super) is_empty: bool,
 }
 
@@ -124,13 +124,13 @@ pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutl
     let mut cuts = ChunkBoundaries::default();
     let cut = |start, at| cuts.handle_comma(body, start, at);
     let members = json::members_with::<KnownTopField<N>>(text, cut).map_err(|cause| invalid_json_error(&cause))?;
-    let mut outline = RequestOutline { cuts, ..RequestOutline::empty(wire, text) };
+    let mut outline = RequestOutline { chunk_boundaries: cuts, ..RequestOutline::empty(wire, text) };
     let mut has_prompt = false;
     for Member { field: KnownTopField(top, _), raw } in members {
         has_prompt |= top == TopField::Prompt(N::PROMPT);
         outline.record_field::<N>(text, top, raw)?;
     }
-    if N::HAS_MODEL && outline.models.is_empty() {
+    if N::HAS_MODEL && outline.model_ranges.is_empty() {
         return Err(Error::invalid("model", "You must provide a model parameter."));
     }
     if !has_prompt {
@@ -159,7 +159,7 @@ pub(crate) fn read_kind(
     for (name, raw) in members {
         match named(&name).or_else(|| extra_model_field(&name)) {
             // Form fields are strings, so also accept a quoted `true`.
-            Some(TopField::Stream) => outline.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
+            Some(TopField::Stream) => outline.params.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
             Some(top) => outline.record_field::<EndpointFields>(text, top, raw)?,
             None => {}
         }
@@ -178,17 +178,17 @@ impl RequestOutline {
             wire,
             kind: None,
             prompt_count: 1,
-            head: RequestParams { choices: 1, ..RequestParams::default() },
-            open: text.find('{').map_or(0, |at| at + 1),
-            models: Vec::new(),
+            params: RequestParams { choices: 1, ..RequestParams::default() },
+            fields_start: text.find('{').map_or(0, |at| at + 1),
+            model_ranges: Vec::new(),
             has_extra_model_fields: false,
             caps: Vec::new(),
-            homes: Vec::new(),
+            cap_parents: Vec::new(),
             stream_options: Vec::new(),
             prompts: Vec::new(),
             schemas: Vec::new(),
-            others: Vec::new(),
-            cuts: ChunkBoundaries::default(),
+            other_fields: Vec::new(),
+            chunk_boundaries: ChunkBoundaries::default(),
         }
     }
 
@@ -199,14 +199,14 @@ impl RequestOutline {
 
     fn record_field<N: FieldNames>(&mut self, text: &str, top: TopField, raw: &str) -> Result<(), Error> {
         let at = range_in(text, raw);
-        let head = &mut self.head;
+        let head = &mut self.params;
         match top {
             TopField::Model => {
                 head.model = parse_string("model", raw)?.ok_or_else(|| type_error("model", "a string"))?;
                 if head.model.is_empty() {
                     return Err(Error::invalid("model", "You must provide a model parameter."));
                 }
-                self.models.push(at);
+                self.model_ranges.push(at);
             }
             TopField::Prompt(name) => {
                 if name == N::PROMPT && N::IS_LIST {
@@ -222,15 +222,15 @@ impl RequestOutline {
             TopField::Cap(name) => self.record_cap(name, raw, at)?,
             TopField::Choices => self.record_choices("n", raw)?,
             TopField::ServiceTier => {
-                head.service = match parse_string("service_tier", raw)?.as_deref() {
+                head.service_tier = match parse_string("service_tier", raw)?.as_deref() {
                     Some("priority") => RequestedTier::Priority,
                     Some("flex") => RequestedTier::Flex,
-                    _ => RequestedTier::Usual,
+                    _ => RequestedTier::Standard,
                 };
-                self.others.push(("service_tier", at));
+                self.other_fields.push(("service_tier", at));
             }
             TopField::Schema(name) => self.schemas.push((name, at)),
-            TopField::Other(name) => self.others.push((name, at)),
+            TopField::Other(name) => self.other_fields.push((name, at)),
             TopField::Generation => self.record_generation_config(text, raw, at.start)?,
             TopField::ExtraModel => self.has_extra_model_fields = true,
         }
@@ -242,14 +242,14 @@ impl RequestOutline {
         // caching). Evaluations use the same limit on legacy completions to get the log probabilities of a prompt.
         let min = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(EndpointKind::is_like_chat));
         let cap = parse_integer(name, raw, min, OUTPUT_MAX)?;
-        self.head.output_max = self.head.output_max.max(cap);
+        self.params.output_max = self.params.output_max.max(cap);
         self.caps.push(OutputCapField { is_null: cap.is_none(), value });
         Ok(())
     }
 
     fn record_choices(&mut self, name: &'static str, raw: &str) -> Result<(), Error> {
         if let Some(choices) = parse_integer(name, raw, 1, CHOICES_MAX)? {
-            self.head.choices = self.head.choices.max(choices);
+            self.params.choices = self.params.choices.max(choices);
         }
         Ok(())
     }
@@ -272,13 +272,13 @@ impl RequestOutline {
                 GenerationField::Thinking => {
                     let members = json::members::<ThinkingBudgetField>(raw).unwrap_or_default();
                     let budgets = members.iter().filter_map(|member| member.raw.parse::<u64>().ok());
-                    self.head.thinking = budgets.fold(self.head.thinking, u64::max).min(OUTPUT_MAX);
+                    self.params.thinking_tokens = budgets.fold(self.params.thinking_tokens, u64::max).min(OUTPUT_MAX);
                 }
             }
         }
         if !has_cap {
             let is_empty = raw[1..].trim_start() == "}";
-            self.homes.push(OutputCapParent { open: start + 1, is_empty });
+            self.cap_parents.push(OutputCapParent { fields_start: start + 1, is_empty });
         }
         Ok(())
     }
@@ -303,12 +303,12 @@ impl RequestOutline {
 
     /// Returns the byte range of a field that was recorded for later processing steps.
     pub(super) fn field_range(&self, name: &str) -> Option<Range<usize>> {
-        self.others.iter().rfind(|(known, _)| *known == name).map(|(_, at)| at.clone())
+        self.other_fields.iter().rfind(|(known, _)| *known == name).map(|(_, at)| at.clone())
     }
 
     /// Returns the raw value of a recorded top-level field. If the field is duplicated, returns the last value.
     pub fn member<'a>(&self, body: &'a [u8], name: &str) -> Option<&'a str> {
-        let mut known = self.others.iter().chain(&self.schemas).chain(&self.prompts);
+        let mut known = self.other_fields.iter().chain(&self.schemas).chain(&self.prompts);
         let (_, at) = known.rfind(|(known, _)| *known == name)?;
         from_utf8(body.get(at.clone())?).ok()
     }
@@ -359,7 +359,7 @@ impl RequestOutline {
     fn count_with(&self, meter: &mut Meter, body: &[u8]) -> u64 {
         let text = |range: &Range<usize>| from_utf8(&body[range.clone()]).unwrap_or_default();
         for (_, prompt) in &self.prompts {
-            for (stretch, hash) in self.cuts.chunks(prompt) {
+            for (stretch, hash) in self.chunk_boundaries.chunks(prompt) {
                 let count = |meter: &mut Meter| json::visit_raw_texts(text(&stretch), &mut |piece| meter.add(piece));
                 if stretch.len() >= hashed_chunks::BYTES_MIN / 2 {
                     meter.add_cached(hash.unwrap_or_else(|| TextHash::new(&body[stretch.clone()])), count)

@@ -55,7 +55,7 @@ pub struct StateOptions {
     /// Whether the response should be stored.
     pub store: bool,
     /// The ID of the response that the request continues.
-    pub previous: Option<String>,
+    pub previous_response_id: Option<String>,
 }
 
 enum StateField {
@@ -82,7 +82,7 @@ impl Field for StateField {
 /// Returns [`Error::Invalid`] if a field has the wrong type or requests a background response. The error names the
 /// field.
 pub fn parse_state_options(body: &[u8]) -> Result<StateOptions, Error> {
-    let mut options = StateOptions { store: true, previous: None };
+    let mut options = StateOptions { store: true, previous_response_id: None };
     let text = from_utf8(body).unwrap_or_default();
     for Member { field, raw } in json::members::<StateField>(text).unwrap_or_default() {
         match field {
@@ -97,7 +97,8 @@ pub fn parse_state_options(body: &[u8]) -> Result<StateOptions, Error> {
             StateField::Store => options.store = raw == "null" || request_outline::parse_bool("store", raw)?,
             StateField::Previous => {
                 let read = serde_json::from_str(raw);
-                options.previous = read.map_err(|_| super::fields::type_error("previous_response_id", "a string"))?;
+                options.previous_response_id =
+                    read.map_err(|_| super::fields::type_error("previous_response_id", "a string"))?;
             }
         }
     }
@@ -110,7 +111,8 @@ mod tests {
 
     #[test]
     fn a_response_is_stored_by_default_and_never_runs_in_the_background() {
-        let wishes = |body: &str| parse_state_options(body.as_bytes()).map(|wishes| (wishes.store, wishes.previous));
+        let wishes =
+            |body: &str| parse_state_options(body.as_bytes()).map(|wishes| (wishes.store, wishes.previous_response_id));
         for (body, expected) in [
             ("{}", (true, None)),
             (r#"{"store":null,"previous_response_id":null,"background":false}"#, (true, None)),

@@ -45,7 +45,7 @@ impl Input {
     /// Returns the input type of the requests on a route.
     pub fn from_route(route: &Route) -> Self {
         match route.kind {
-            Some(kind) if kind.sent != RequestEncoding::Socket => Self::Texts,
+            Some(kind) if kind.encoding != RequestEncoding::Socket => Self::Texts,
             None if route.wire == Wire::Embeddings => Self::Texts,
             _ => Self::Conversation,
         }

@@ -36,19 +36,19 @@ pub(crate) fn decode_reasoning(signature: &str) -> Option<String> {
 /// Gemini clients, which treat signatures as bytes.
 pub(crate) fn tag_signature(vendor: &str, signature: &str, client: Family) -> String {
     let named = format!("{vendor}{TAG_SEPARATOR}{signature}");
-    if client.vendor().seals_are_bytes { STANDARD.encode(named) } else { named }
+    if client.vendor().signatures_are_bytes { STANDARD.encode(named) } else { named }
 }
 
 /// Decodes a tagged, base64-encoded signature that a Gemini client sent back.
 fn decode_tagged(signature: &str) -> Option<String> {
-    let is_named = Family::ALL.iter().any(|family| signature.starts_with(&family.vendor().seals[1][1..]));
+    let is_named = Family::ALL.iter().any(|family| signature.starts_with(&family.vendor().signature_prefixes[1][1..]));
     String::from_utf8(STANDARD.decode(Some(signature).filter(|_| is_named)?).ok()?).ok()
 }
 
 /// Removes the signatures that the target provider would reject, and strips the tags from the others.
 pub(crate) fn adapt(request: &mut Request, from: Family, to: Family) {
     let fits = |seal: &mut String| {
-        if let Some(named) = from.vendor().seals_are_bytes.then(|| decode_tagged(seal)).flatten() {
+        if let Some(named) = from.vendor().signatures_are_bytes.then(|| decode_tagged(seal)).flatten() {
             *seal = named;
         }
         match seal.split_once(TAG_SEPARATOR) {
@@ -89,14 +89,14 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     }
     let contains = |mark: &str| find_string_prefix(body, mark).is_some();
     foreign_prefixes(wire.family()).any(contains)
-        || wire.family().vendor().seals_are_bytes && contains(&reasoning_json_prefix())
+        || wire.family().vendor().signatures_are_bytes && contains(&reasoning_json_prefix())
 }
 
 /// Returns a passthrough request without reasoning from other providers, or `None` if it has no such reasoning.
 pub(crate) fn strip_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.signed_arrays()?;
     let family = wire.family();
-    if let Some(repaired) = family.vendor().seals_are_bytes.then(|| strip_embedded_reasoning(body)).flatten() {
+    if let Some(repaired) = family.vendor().signatures_are_bytes.then(|| strip_embedded_reasoning(body)).flatten() {
         return Some(strip_foreign(wire, &repaired).unwrap_or(repaired));
     }
     if !foreign_prefixes(family).any(|mark| find_string_prefix(body, mark).is_some()) {
@@ -144,9 +144,9 @@ fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the JSON prefixes of other providers' tagged signatures.
 fn foreign_prefixes(own_family: Family) -> impl Iterator<Item = &'static str> {
-    let forms = if own_family.vendor().seals_are_bytes { 2 } else { 1 };
+    let forms = if own_family.vendor().signatures_are_bytes { 2 } else { 1 };
     let others = Family::ALL.into_iter().filter(move |family| *family != own_family);
-    others.flat_map(move |family| family.vendor().seals.into_iter().take(forms))
+    others.flat_map(move |family| family.vendor().signature_prefixes.into_iter().take(forms))
 }
 
 fn write_without_foreign(array: &mut Array<'_>, turn: &JsonNode<'_>, inner: &str, family: Family) {

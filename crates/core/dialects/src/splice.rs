@@ -20,11 +20,11 @@ use std::ops::Range;
 pub(crate) fn splice(outline: &RequestOutline, body: &Bytes, changes: RequestChanges<'_>) -> (SegmentedBytes, bool) {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut first = String::new();
-    if outline.head.model != changes.model || outline.models.len() > 1 {
+    if outline.params.model != changes.model || outline.model_ranges.len() > 1 {
         let name = quoted(changes.model);
-        edits.extend(outline.models.iter().map(|at| (at.clone(), name.clone())));
+        edits.extend(outline.model_ranges.iter().map(|at| (at.clone(), name.clone())));
     }
-    if outline.kind.is_some() && outline.models.is_empty() {
+    if outline.kind.is_some() && outline.model_ranges.is_empty() {
         first = format!(r#""model":{},"#, quoted(changes.model));
     }
     splice_caps(outline, changes, &mut edits, &mut first);
@@ -36,7 +36,7 @@ pub(crate) fn splice(outline: &RequestOutline, body: &Bytes, changes: RequestCha
     if outline.wire == Wire::Chat && !changes.profile.vendor.developer {
         edits.extend(outline.developer_role_ranges(body).into_iter().map(|at| (at, "\"system\"".to_owned())));
     }
-    if outline.wire == Wire::Chat && outline.head.stream {
+    if outline.wire == Wire::Chat && outline.params.stream {
         if outline.stream_options.is_empty() {
             first.push_str(r#""stream_options":{"include_usage":true},"#);
         }
@@ -45,7 +45,7 @@ pub(crate) fn splice(outline: &RequestOutline, body: &Bytes, changes: RequestCha
         }
     }
     if !first.is_empty() {
-        edits.push((outline.open..outline.open, first));
+        edits.push((outline.fields_start..outline.fields_start, first));
     }
     (apply(body, edits), thinking.is_some())
 }
@@ -104,24 +104,24 @@ fn splice_caps(
     }
     let (parent, field) = outline.wire.output_cap().unwrap_or(("", changes.output_field));
     let Some(cap) = changes.output_max else { return };
-    let is_capped = outline.head.output_max.is_some();
+    let is_capped = outline.params.output_max.is_some();
     // Replace the client's limit if a strict allowance lowered it, or if it is below the model's minimum.
     let min = changes.profile.vendor.output_min;
-    let is_lowered = outline.head.output_max.is_some_and(|outline| outline > cap || outline > 0 && outline < min);
+    let is_lowered = outline.params.output_max.is_some_and(|outline| outline > cap || outline > 0 && outline < min);
     if !is_capped || is_lowered || outline.caps.len() > 1 {
         let nulls = outline.caps.iter().filter(|cap| cap.is_null || is_lowered);
         edits.extend(nulls.map(|at| (at.value.clone(), cap.to_string())));
     }
-    if !is_capped && outline.caps.is_empty() && outline.homes.is_empty() {
+    if !is_capped && outline.caps.is_empty() && outline.cap_parents.is_empty() {
         first.push_str(&match parent {
             "" => format!("{}:{cap},", quoted(field)),
             parent => format!(r#""{parent}":{{"{field}":{cap}}},"#),
         });
         return;
     }
-    for parent in &outline.homes {
+    for parent in &outline.cap_parents {
         let comma = if parent.is_empty { "" } else { "," };
-        edits.push((parent.open..parent.open, format!(r#""{field}":{cap}{comma}"#)));
+        edits.push((parent.fields_start..parent.fields_start, format!(r#""{field}":{cap}{comma}"#)));
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
     fn spliced(body: &str, model: &str) -> String {
         let body = Bytes::copy_from_slice(body.as_bytes());
         let read = read(&body).unwrap();
-        let output_max = Some(read.head.output_max.unwrap_or(1_024));
+        let output_max = Some(read.params.output_max.unwrap_or(1_024));
         let profile = crate::models::Profile::lookup(Wire::Chat, Some("api.openai.com"), model);
         let changes =
             RequestChanges { model, output_max, output_field: "max_tokens", profile, caching: PromptCaching::Off };

@@ -39,16 +39,16 @@ pub trait EventInspector {
 #[derive(Debug)]
 pub struct Scanner {
     /// The buffered bytes of the incomplete event.
-    carry: BytesMut,
+    pending: BytesMut,
     /// The offset in `pending` of the first incomplete line.
-    line: usize,
+    line_start: usize,
     event_bytes_max: usize,
 }
 
 impl Scanner {
     /// Creates a scanner that rejects events longer than `event_bytes_max`.
     pub fn new(event_bytes_max: usize) -> Self {
-        Self { carry: BytesMut::new(), line: 0, event_bytes_max }
+        Self { pending: BytesMut::new(), line_start: 0, event_bytes_max }
     }
 
     /// Processes the next chunk and returns the bytes to forward, which consist only of complete events.
@@ -56,27 +56,27 @@ impl Scanner {
     /// # Errors
     /// Returns an error if an event exceeds the size limit.
     pub fn push(&mut self, chunk: Bytes, inspector: &mut impl EventInspector) -> Result<Bytes, EventTooLarge> {
-        if !self.carry.is_empty() {
-            self.carry.extend_from_slice(&chunk);
-            let scan = scan(&self.carry, self.line, inspector)?;
-            let whole = self.carry.split_to(scan.end).freeze();
-            self.line = scan.line - scan.end;
+        if !self.pending.is_empty() {
+            self.pending.extend_from_slice(&chunk);
+            let scan = scan(&self.pending, self.line_start, inspector)?;
+            let whole = self.pending.split_to(scan.end).freeze();
+            self.line_start = scan.line_start - scan.end;
             self.check_size()?;
-            return Ok(remove_ranges(whole, &scan.cuts));
+            return Ok(remove_ranges(whole, &scan.removals));
         }
         let scan = scan(&chunk, 0, inspector)?;
         if scan.end < chunk.len() && !inspector.is_done() {
-            self.carry.extend_from_slice(&chunk[scan.end..]);
-            self.line = scan.line - scan.end;
+            self.pending.extend_from_slice(&chunk[scan.end..]);
+            self.line_start = scan.line_start - scan.end;
             self.check_size()?;
         }
-        Ok(remove_ranges(chunk.slice(..scan.end), &scan.cuts))
+        Ok(remove_ranges(chunk.slice(..scan.end), &scan.removals))
     }
 
     /// Handles the end of the stream and returns the last event if it lacks its terminating blank line.
     pub fn finish(&mut self, inspector: &mut impl EventInspector) -> Bytes {
-        let rest = self.carry.split().freeze();
-        self.line = 0;
+        let rest = self.pending.split().freeze();
+        self.line_start = 0;
         if rest.is_empty() || inspector.is_done() {
             return Bytes::new();
         }
@@ -86,7 +86,7 @@ impl Scanner {
     }
 
     fn check_size(&self) -> Result<(), EventTooLarge> {
-        if self.carry.len() > self.event_bytes_max { Err(EventTooLarge) } else { Ok(()) }
+        if self.pending.len() > self.event_bytes_max { Err(EventTooLarge) } else { Ok(()) }
     }
 }
 
@@ -94,20 +94,20 @@ struct Scan {
     /// The offset just after the last complete event.
     end: usize,
     /// The offset of the incomplete line.
-    line: usize,
+    line_start: usize,
     /// The byte ranges to remove, in order.
-    cuts: Vec<Range<usize>>,
+    removals: Vec<Range<usize>>,
 }
 
 fn scan(bytes: &[u8], from: usize, inspector: &mut impl EventInspector) -> Result<Scan, EventTooLarge> {
-    let mut scan = Scan { end: 0, line: from, cuts: Vec::new() };
-    while let Some(length) = memchr::memchr(b'\n', &bytes[scan.line..]) {
-        let line = &bytes[scan.line..scan.line + length];
+    let mut scan = Scan { end: 0, line_start: from, removals: Vec::new() };
+    while let Some(length) = memchr::memchr(b'\n', &bytes[scan.line_start..]) {
+        let line = &bytes[scan.line_start..scan.line_start + length];
         let is_blank = line.is_empty() || line == b"\r";
-        scan.line += length + 1;
+        scan.line_start += length + 1;
         if is_blank {
-            end_event(bytes, scan.end..scan.line, inspector, &mut scan.cuts)?;
-            scan.end = scan.line;
+            end_event(bytes, scan.end..scan.line_start, inspector, &mut scan.removals)?;
+            scan.end = scan.line_start;
             if inspector.is_done() {
                 break;
             }
@@ -127,9 +127,9 @@ fn end_event(
         return Err(EventTooLarge);
     }
     match inspector.inspect(&data) {
-        EventAction::All => {}
-        EventAction::Nothing => cuts.push(event),
-        EventAction::Without(part) => {
+        EventAction::Forward => {}
+        EventAction::Discard => cuts.push(event),
+        EventAction::ForwardWithout(part) => {
             if let Some(at) = at {
                 cuts.push(event.start + at + part.start..event.start + at + part.end);
             }
@@ -195,8 +195,8 @@ mod tests {
             let text = String::from_utf8_lossy(data).into_owned();
             self.done |= text == "[DONE]";
             let keep = match text.as_str() {
-                "drop" => EventAction::Nothing,
-                _ => text.find("cut").map_or(EventAction::All, |at| EventAction::Without(at..at + 3)),
+                "drop" => EventAction::Discard,
+                _ => text.find("cut").map_or(EventAction::Forward, |at| EventAction::ForwardWithout(at..at + 3)),
             };
             self.data.push(text);
             keep

@@ -7,29 +7,34 @@ use crate::chat::{Block, Event, StopReason};
 /// A filter that truncates the text of one response at the first stop sequence.
 #[derive(Debug)]
 pub(crate) struct StopFilter {
-    words: Vec<String>,
+    sequences: Vec<String>,
     /// The buffered end of the open text block, which may be the start of a stop sequence.
-    held: String,
+    buffered: String,
     is_text: bool,
     /// The stop sequence that ended the response.
-    stopped: Option<String>,
+    matched_sequence: Option<String>,
 }
 
 impl StopFilter {
     pub(crate) fn new(words: &[String]) -> Option<Self> {
         let words = words.to_vec();
-        (!words.is_empty()).then_some(Self { words, held: String::new(), is_text: false, stopped: None })
+        (!words.is_empty()).then_some(Self {
+            sequences: words,
+            buffered: String::new(),
+            is_text: false,
+            matched_sequence: None,
+        })
     }
 
     /// Filters the events at index `from` and later, in place.
     pub(crate) fn apply(&mut self, events: &mut Vec<Event>, from: usize) {
         for event in events.split_off(from) {
             match event {
-                Event::Delta(text) if self.is_text && self.stopped.is_none() => {
-                    self.held.push_str(&text);
+                Event::Delta(text) if self.is_text && self.matched_sequence.is_none() => {
+                    self.buffered.push_str(&text);
                     self.emit_safe_text(events);
                 }
-                Event::Open(_) | Event::Delta(_) | Event::Signature(_) if self.stopped.is_some() => {}
+                Event::Open(_) | Event::Delta(_) | Event::Signature(_) if self.matched_sequence.is_some() => {}
                 Event::Open(block) => {
                     self.flush(events);
                     self.is_text = block == Block::Text;
@@ -37,8 +42,9 @@ impl StopFilter {
                 }
                 Event::Stop(stop) => {
                     self.flush(events);
-                    events
-                        .push(Event::Stop(self.stopped.clone().map_or(stop, |word| StopReason::Sequence(Some(word)))));
+                    events.push(Event::Stop(
+                        self.matched_sequence.clone().map_or(stop, |word| StopReason::Sequence(Some(word))),
+                    ));
                 }
                 Event::Done => {
                     self.flush(events);
@@ -51,21 +57,21 @@ impl StopFilter {
 
     /// Emits the buffered text that precedes a stop sequence or cannot be the start of one.
     fn emit_safe_text(&mut self, events: &mut Vec<Event>) {
-        let found = self.words.iter().filter_map(|word| Some((self.held.find(word.as_str())?, word))).min();
+        let found = self.sequences.iter().filter_map(|word| Some((self.buffered.find(word.as_str())?, word))).min();
         if let Some((at, word)) = found {
-            self.stopped = Some(word.clone());
-            self.held.truncate(at);
+            self.matched_sequence = Some(word.clone());
+            self.buffered.truncate(at);
             return self.flush(events);
         }
-        let may_begin = |start: &str| self.words.iter().any(|word| word.starts_with(start));
-        let kept = self.held.char_indices().map(|(at, _)| at).find(|&at| may_begin(&self.held[at..]));
-        let rest = self.held.split_off(kept.unwrap_or(self.held.len()));
-        let passed = std::mem::replace(&mut self.held, rest);
+        let may_begin = |start: &str| self.sequences.iter().any(|word| word.starts_with(start));
+        let kept = self.buffered.char_indices().map(|(at, _)| at).find(|&at| may_begin(&self.buffered[at..]));
+        let rest = self.buffered.split_off(kept.unwrap_or(self.buffered.len()));
+        let passed = std::mem::replace(&mut self.buffered, rest);
         events.extend((!passed.is_empty()).then_some(Event::Delta(passed)));
     }
 
     fn flush(&mut self, events: &mut Vec<Event>) {
-        let held = std::mem::take(&mut self.held);
+        let held = std::mem::take(&mut self.buffered);
         events.extend((!held.is_empty()).then_some(Event::Delta(held)));
     }
 }

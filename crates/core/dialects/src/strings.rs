@@ -33,7 +33,7 @@ pub struct TextContext<'a> {
     /// The name of the tool, if the text is part of a tool call's arguments.
     pub tool: Option<Cow<'a, str>>,
     /// The signature status, if the text is model reasoning.
-    pub thought: Option<ReasoningStatus>,
+    pub reasoning: Option<ReasoningStatus>,
 }
 
 /// The signature status of a reasoning text, which determines whether it can be edited.
@@ -81,27 +81,29 @@ fn visit_json(
     let lanes: BTreeMap<_, _> = chunks.iter().rev().map(|(at, text_id)| ((at.start, at.end), text_id)).collect();
     for token in &outline.tokens {
         let frame = &outline.frames[token.frame];
-        let raw = &body[token.at.clone()];
+        let raw = &body[token.range.clone()];
         match token.value {
             Value::Name if is_plain_name(raw) && !frame.is_data => {}
             Value::Name => {
                 let place = TextContext { member: Cow::Borrowed(""), ..text_context(body, &outline, token, outer) };
-                edits.extend(visitor.visit_text(&place, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))));
+                edits.extend(
+                    visitor.visit_text(&place, &unescape(raw)).map(|text| (token.range.clone(), quoted(&text))),
+                );
             }
             Value::Number => {
                 if frame.is_data || is_data(name(body, token)) {
                     let place = text_context(body, &outline, token, outer);
-                    edits.extend(visitor.visit_text(&place, raw).map(|text| (token.at.clone(), quoted(&text))));
+                    edits.extend(visitor.visit_text(&place, raw).map(|text| (token.range.clone(), quoted(&text))));
                 }
             }
-            Value::Text if let Some(&text_id) = lanes.get(&(token.at.start, token.at.end)) => {
+            Value::Text if let Some(&text_id) = lanes.get(&(token.range.start, token.range.end)) => {
                 edits.extend(
-                    visitor.visit_chunk(*text_id, &unescape(raw)).map(|text| (token.at.clone(), quoted(&text))),
+                    visitor.visit_chunk(*text_id, &unescape(raw)).map(|text| (token.range.clone(), quoted(&text))),
                 );
             }
             Value::Text => {
                 edits.extend(
-                    visit_token(body, &outline, token, outer, visitor, depth).map(|text| (token.at.clone(), text)),
+                    visit_token(body, &outline, token, outer, visitor, depth).map(|text| (token.range.clone(), text)),
                 );
             }
         }
@@ -117,10 +119,10 @@ fn visit_token(
     visitor: &mut dyn TextVisitor,
     depth: usize,
 ) -> Option<String> {
-    let raw = &body[token.at.clone()];
+    let raw = &body[token.range.clone()];
     let member = name(body, token);
     match classify(body, &outline.frames[token.frame], member, raw) {
-        StringKind::Mark => None,
+        StringKind::Metadata => None,
         StringKind::Unreadable => {
             visitor.visit_unreadable();
             None
@@ -136,7 +138,7 @@ fn visit_token(
                 if encoded.contains(['-', '_']) { URL_SAFE.encode(changed) } else { STANDARD.encode(changed) };
             Some([&raw[..range.start], &encoded, &raw[range.end..]].concat())
         }
-        StringKind::Text { is_elsewhere } => {
+        StringKind::Text { is_external: is_elsewhere } => {
             if is_elsewhere {
                 visitor.visit_unreadable();
             }
@@ -156,21 +158,23 @@ fn text_context<'a>(body: &'a str, outline: &Outline, token: &Token, outer: &'a 
     let own_tool = is_data(&member).then(|| frame.name.clone()).flatten().or_else(|| frame.tool.clone());
     let thought = match reasoning_status(body, frame, &member) {
         Some(thought) => Some(thought),
-        None => outer.thought,
+        None => outer.reasoning,
     };
     TextContext {
         member: if member.is_empty() { outer.member.clone() } else { member },
         tool: own_tool.map(|at| unescaped_name(label(body, at))).or_else(|| outer.tool.clone()),
-        thought,
+        reasoning: thought,
     }
 }
 
 fn reasoning_status(body: &str, frame: &Frame, member: &str) -> Option<ReasoningStatus> {
-    let of_type = frame.of_type.clone().map(|at| &body[at]);
+    let of_type = frame.type_range.clone().map(|at| &body[at]);
     match of_type {
-        Some("\"thinking\"") if frame.has_seal => Some(ReasoningStatus::Sealed),
+        Some("\"thinking\"") if frame.has_signature => Some(ReasoningStatus::Sealed),
         Some("\"thinking\"" | "\"thinking_delta\"") => Some(ReasoningStatus::Open),
-        _ if frame.is_thought => Some(if frame.has_seal { ReasoningStatus::Sealed } else { ReasoningStatus::Open }),
+        _ if frame.is_reasoning => {
+            Some(if frame.has_signature { ReasoningStatus::Sealed } else { ReasoningStatus::Open })
+        }
         _ => matches!(member, "reasoning_content" | "reasoning" | "thinking").then_some(ReasoningStatus::Open),
     }
 }
@@ -178,14 +182,14 @@ fn reasoning_status(body: &str, frame: &Frame, member: &str) -> Option<Reasoning
 /// The classification of a JSON string.
 enum StringKind {
     /// Protocol metadata, such as an ID, a type or a signature.
-    Mark,
+    Metadata,
     /// Content that the gateway cannot inspect.
     Unreadable,
     /// Base64-encoded text at the given byte range.
     Encoded(Range<usize>),
     Text {
         /// Whether the text refers to external content that the gateway cannot inspect.
-        is_elsewhere: bool,
+        is_external: bool,
     },
 }
 
@@ -216,16 +220,16 @@ fn classify(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
             | "service_tier"
                 if is_id() =>
             {
-                return StringKind::Mark;
+                return StringKind::Metadata;
             }
             "signature" | "thoughtSignature" | "thought_signature" | "encrypted_content" | "obfuscation" => {
-                return StringKind::Mark;
+                return StringKind::Metadata;
             }
-            "data" if frame.of_type.clone().is_some_and(|at| &body[at] == "\"redacted_thinking\"") => {
-                return StringKind::Mark;
+            "data" if frame.type_range.clone().is_some_and(|at| &body[at] == "\"redacted_thinking\"") => {
+                return StringKind::Metadata;
             }
             "file_id" | "fileUri" | "file_uri" => return StringKind::Unreadable,
-            "file_url" => return StringKind::Text { is_elsewhere: true },
+            "file_url" => return StringKind::Text { is_external: true },
             _ => {}
         }
     }
@@ -235,10 +239,10 @@ fn classify(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
         return match media_type.strip_suffix(";base64") {
             Some(media_type) if is_text(media_type) => StringKind::Encoded(start..raw.len() - 1),
             Some(_) => StringKind::Unreadable,
-            None => StringKind::Text { is_elsewhere: false },
+            None => StringKind::Text { is_external: false },
         };
     }
-    let is_source_of_text = frame.of_type.clone().is_some_and(|at| &body[at] == "\"text\"");
+    let is_source_of_text = frame.type_range.clone().is_some_and(|at| &body[at] == "\"text\"");
     if member == "data" && !is_source_of_text {
         match frame.media_type.clone().map(|at| label(body, at)) {
             Some(media_type) if is_text(media_type) => return StringKind::Encoded(inner),
@@ -246,8 +250,8 @@ fn classify(body: &str, frame: &Frame, member: &str, raw: &str) -> StringKind {
             None => {}
         }
     }
-    let is_media = matches!(member, "url" | "image_url") && frame.is_picture;
-    StringKind::Text { is_elsewhere: is_media || member == "image_url" }
+    let is_media = matches!(member, "url" | "image_url") && frame.is_media;
+    StringKind::Text { is_external: is_media || member == "image_url" }
 }
 
 fn is_text(media_type: &str) -> bool {

@@ -28,7 +28,7 @@ fn asked(wire: Wire, body: &Value) -> Result<(RequestOutline, Bytes), Error> {
 /// Translates a request from one API format to another.
 fn translated(from: Wire, to: Wire, body: &Value) -> Result<Value, Error> {
     let (asked, body) = asked(from, body)?;
-    let output_max = Some(asked.head.output_max.unwrap_or(1_024));
+    let output_max = Some(asked.params.output_max.unwrap_or(1_024));
     let changes = RequestChanges {
         model: "up",
         output_max,
@@ -79,9 +79,9 @@ fn meta() -> ResponseMeta {
         prompt_tokens: 0,
         wants_usage: true,
         is_array: false,
-        echo: Vec::new(),
+        echoed_fields: Vec::new(),
         namespaces: Vec::new(),
-        custom: Vec::new(),
+        custom_tools: Vec::new(),
     }
 }
 

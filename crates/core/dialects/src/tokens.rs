@@ -177,32 +177,32 @@ pub enum TokenSource<'a> {
 pub struct Meter {
     tokenizer: Tokenizer,
     counted: u64,
-    text: String,
+    buffer: String,
     /// The number of uncached bytes that may still be counted, or `None` once that limit has been exceeded.
-    room: Option<usize>,
+    remaining_bytes: Option<usize>,
 }
 
 /// A checkpoint of a [`Meter`].
 #[derive(Debug)]
 pub(crate) struct MeterCheckpoint {
     counted: u64,
-    gathered: usize,
+    buffered_len: usize,
 }
 
 impl Meter {
     /// Creates a meter with a count of zero.
     pub fn new(tokenizer: Tokenizer) -> Self {
-        Self { tokenizer, counted: 0, text: String::new(), room: Some(usize::MAX) }
+        Self { tokenizer, counted: 0, buffer: String::new(), remaining_bytes: Some(usize::MAX) }
     }
 
     /// Limits the meter to counting at most `bytes` bytes of uncached text.
     pub(crate) fn with_byte_limit(self, bytes: usize) -> Self {
-        Self { room: Some(bytes), ..self }
+        Self { remaining_bytes: Some(bytes), ..self }
     }
 
     /// Returns whether all text was counted without exceeding the limit.
     pub(crate) fn is_within_limit(&self) -> bool {
-        self.room.is_some()
+        self.remaining_bytes.is_some()
     }
 
     /// Returns the tokenizer that the meter uses.
@@ -237,10 +237,10 @@ impl Meter {
     }
 
     fn count(&mut self, text: RawString<'_>) -> u64 {
-        let Some(remaining_bytes) = &mut self.room else { return 0 };
+        let Some(remaining_bytes) = &mut self.remaining_bytes else { return 0 };
         let counted = self.tokenizer.count_within(text, remaining_bytes);
         if counted.is_none() {
-            self.room = None;
+            self.remaining_bytes = None;
         }
         counted.unwrap_or_default()
     }
@@ -249,7 +249,7 @@ impl Meter {
     /// buffer is full.
     pub fn add_buffered(&mut self, piece: TokenSource<'_>) {
         match piece {
-            TokenSource::Text(text) if self.text.len() + text.len() <= SLICE_BYTES_MAX => self.text.push_str(text),
+            TokenSource::Text(text) if self.buffer.len() + text.len() <= SLICE_BYTES_MAX => self.buffer.push_str(text),
             TokenSource::Text(text) => {
                 self.flush();
                 self.add(TokenSource::Text(text));
@@ -265,16 +265,16 @@ impl Meter {
         if bytes > SLICE_BYTES_MAX {
             return None;
         }
-        if self.text.len() + bytes > SLICE_BYTES_MAX {
+        if self.buffer.len() + bytes > SLICE_BYTES_MAX {
             self.flush();
         }
-        Some(MeterCheckpoint { counted: self.counted, gathered: self.text.len() })
+        Some(MeterCheckpoint { counted: self.counted, buffered_len: self.buffer.len() })
     }
 
     /// Rolls back everything that was added since `mark`.
     pub(crate) fn roll_back(&mut self, mark: &MeterCheckpoint) {
         self.counted = mark.counted;
-        self.text.truncate(mark.gathered);
+        self.buffer.truncate(mark.buffered_len);
     }
 
     /// Returns the token count so far.
@@ -284,8 +284,8 @@ impl Meter {
     }
 
     fn flush(&mut self) {
-        self.counted = self.counted.saturating_add(self.tokenizer.count(&self.text));
-        self.text.clear();
+        self.counted = self.counted.saturating_add(self.tokenizer.count(&self.buffer));
+        self.buffer.clear();
     }
 }
 

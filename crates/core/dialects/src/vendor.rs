@@ -21,7 +21,7 @@ pub struct Vendor {
     pub host: (&'static str, &'static str),
     /// The name prefixes of the provider's models, where `#` matches a digit. Open-weight models such as `gpt-oss` are
     /// excluded because anyone can host them.
-    pub models: &'static [&'static str],
+    pub model_prefixes: &'static [&'static str],
     /// The environment variable from which the provider's SDK reads the API key. Sources: `openai/_client.py`,
     /// `anthropic/_client.py`, `google/genai/_api_client.py`.
     pub key_variable: &'static str,
@@ -31,17 +31,17 @@ pub struct Vendor {
     /// Whether the provider's SDK appends the API version to a base URL, so that users configure the URL without it.
     pub sdk_adds_version: bool,
     /// The name of the API key header and the prefix of its value.
-    pub key: (&'static str, &'static str),
+    pub key_header: (&'static str, &'static str),
     /// A header that every request requires, with the value to use if the client omits it.
-    pub needs_header: Option<(&'static str, &'static str)>,
+    pub required_header: Option<(&'static str, &'static str)>,
     /// The name prefixes of provider-specific client headers, including SDK headers. Prefixes also match headers added
     /// in the future.
     pub client_headers: &'static [&'static str],
     /// The prefixes of client headers that are not forwarded. These headers must match the API key, which is the
     /// gateway's, or they identify the caller.
-    pub held_back: &'static [&'static str],
+    pub withheld_headers: &'static [&'static str],
     /// The HTTP status that the provider returns for an unknown API key.
-    pub refuses_key_with: u16,
+    pub invalid_key_status: u16,
     /// The percentage at which cached input tokens count toward the provider's rate limits.
     ///
     /// Sources: Anthropic, "Rate limits", "cache-aware ITPM"; OpenAI, "Prompt caching", "Does prompt caching affect
@@ -50,27 +50,27 @@ pub struct Vendor {
     /// The wire formats for generation requests and, if supported, for embeddings requests.
     pub wires: (Wire, Option<Wire>),
     /// The substrings that indicate that a response with a success status may be a failure.
-    pub failure_marks: &'static [&'static str],
+    pub failure_markers: &'static [&'static str],
     /// The HTTP status that the provider's clients interpret as overload.
-    pub overloaded: u16,
+    pub overloaded_status: u16,
     /// The text that precedes the data line of an error event in a stream.
     pub error_event: &'static str,
     /// The keep-alive message for streams.
     pub ping: &'static str,
     /// Whether the provider's clients ignore comments in a stream. Google's Python SDK parses every non-empty line that
     /// is not a data line as JSON (`google/genai/_api_client.py`).
-    pub takes_comments: bool,
+    pub ignores_sse_comments: bool,
     /// An additional response header that contains the request ID.
-    pub request_id: Option<&'static str>,
+    pub request_id_header: Option<&'static str>,
     /// The rate limit headers for requests and for tokens, each as the limit, the remaining amount and the reset time.
-    pub limits: [[&'static str; 3]; 2],
+    pub rate_limit_headers: [[&'static str; 3]; 2],
     /// Whether the reset headers contain a timestamp instead of a duration.
-    pub resets_at_moments: bool,
+    pub resets_are_timestamps: bool,
     /// The JSON prefixes of this provider's tagged signatures, as kept by clients of other providers. The first is
     /// plain text, and the second is the base64 form used for Gemini clients.
-    pub seals: [&'static str; 2],
+    pub signature_prefixes: [&'static str; 2],
     /// Whether the provider's clients treat signatures as bytes.
-    pub seals_are_bytes: bool,
+    pub signatures_are_bytes: bool,
 }
 
 const OPENAI_LIMITS: [[&str; 3]; 2] = [
@@ -85,7 +85,7 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
         name_in_traces: "openai",
         operation: "chat",
         host: ("api.openai.com", "/v1"),
-        models: &[
+        model_prefixes: &[
             "gpt-#",
             "o#",
             "chatgpt-",
@@ -100,48 +100,48 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
         key_variable: "OPENAI_API_KEY",
         endpoints: &["/chat/completions", "/completions", "/responses", "/embeddings"],
         sdk_adds_version: false,
-        key: ("authorization", "Bearer "),
-        needs_header: None,
+        key_header: ("authorization", "Bearer "),
+        required_header: None,
         client_headers: &["openai-", "x-openai-", "x-client-request-id", "x-stainless-"],
         // These are the `organization` and `project` options of the OpenAI SDK.
-        held_back: &["openai-organization", "openai-project"],
-        refuses_key_with: 401,
+        withheld_headers: &["openai-organization", "openai-project"],
+        invalid_key_status: 401,
         cached_input_percent: 100,
         wires: (Wire::Chat, Some(Wire::Embeddings)),
-        failure_marks: &["\"error\""],
-        overloaded: 503,
+        failure_markers: &["\"error\""],
+        overloaded_status: 503,
         error_event: "",
         ping: ": ping\n\n",
-        takes_comments: true,
-        request_id: None,
-        limits: OPENAI_LIMITS,
-        resets_at_moments: false,
-        seals: ["\"openai:", "\"b3BlbmFpO"],
-        seals_are_bytes: false,
+        ignores_sse_comments: true,
+        request_id_header: None,
+        rate_limit_headers: OPENAI_LIMITS,
+        resets_are_timestamps: false,
+        signature_prefixes: ["\"openai:", "\"b3BlbmFpO"],
+        signatures_are_bytes: false,
     },
     Vendor {
         name: "anthropic",
         name_in_traces: "anthropic",
         operation: "chat",
         host: ("api.anthropic.com", "/v1"),
-        models: &["claude-"],
+        model_prefixes: &["claude-"],
         key_variable: "ANTHROPIC_API_KEY",
         endpoints: &["/messages"],
         sdk_adds_version: true,
-        key: ("x-api-key", ""),
-        needs_header: Some(("anthropic-version", "2023-06-01")),
+        key_header: ("x-api-key", ""),
+        required_header: Some(("anthropic-version", "2023-06-01")),
         client_headers: &["anthropic-", "x-anthropic-", "x-stainless-"],
-        held_back: &[],
-        refuses_key_with: 401,
+        withheld_headers: &[],
+        invalid_key_status: 401,
         cached_input_percent: 0,
         wires: (Wire::Anthropic, None),
-        failure_marks: &["\"error\"", "schema_enforcement_failed"],
-        overloaded: 529,
+        failure_markers: &["\"error\"", "schema_enforcement_failed"],
+        overloaded_status: 529,
         error_event: "event: error\n",
         ping: "event: ping\ndata: {\"type\": \"ping\"}\n\n",
-        takes_comments: true,
-        request_id: Some("request-id"),
-        limits: [
+        ignores_sse_comments: true,
+        request_id_header: Some("request-id"),
+        rate_limit_headers: [
             [
                 "anthropic-ratelimit-requests-limit",
                 "anthropic-ratelimit-requests-remaining",
@@ -153,39 +153,39 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
                 "anthropic-ratelimit-tokens-reset",
             ],
         ],
-        resets_at_moments: true,
-        seals: ["\"anthropic:", "\"YW50aHJvcGljO"],
-        seals_are_bytes: false,
+        resets_are_timestamps: true,
+        signature_prefixes: ["\"anthropic:", "\"YW50aHJvcGljO"],
+        signatures_are_bytes: false,
     },
     Vendor {
         name: "gemini",
         name_in_traces: "gcp.gemini",
         operation: "generate_content",
         host: ("generativelanguage.googleapis.com", "/v1beta"),
-        models: &["gemini-"],
+        model_prefixes: &["gemini-"],
         key_variable: "GEMINI_API_KEY",
         endpoints: &["/models/"],
         sdk_adds_version: false,
-        key: ("x-goog-api-key", ""),
-        needs_header: None,
+        key_header: ("x-goog-api-key", ""),
+        required_header: None,
         client_headers: &["x-goog-", "x-gemini-"],
         // These headers include the billing project and the user identity from Google's Identity-Aware Proxy
         // (cloud.google.com/iap/docs/identity-howto).
-        held_back: &["x-goog-api-key", "x-goog-user-project", "x-goog-authenticated-user-", "x-goog-iap-"],
+        withheld_headers: &["x-goog-api-key", "x-goog-user-project", "x-goog-authenticated-user-", "x-goog-iap-"],
         // The error reason is `API_KEY_INVALID`.
-        refuses_key_with: 400,
+        invalid_key_status: 400,
         cached_input_percent: 100,
         wires: (Wire::Gemini, Some(Wire::GeminiEmbedBatch)),
-        failure_marks: &["\"error\"", "MALFORMED", "_TOOL_CALL", "MISSING_THOUGHT"],
-        overloaded: 503,
+        failure_markers: &["\"error\"", "MALFORMED", "_TOOL_CALL", "MISSING_THOUGHT"],
+        overloaded_status: 503,
         error_event: "",
         ping: "\n",
-        takes_comments: false,
-        request_id: None,
-        limits: OPENAI_LIMITS,
-        resets_at_moments: false,
-        seals: ["\"gemini:", "\"Z2VtaW5pO"],
-        seals_are_bytes: true,
+        ignores_sse_comments: false,
+        request_id_header: None,
+        rate_limit_headers: OPENAI_LIMITS,
+        resets_are_timestamps: false,
+        signature_prefixes: ["\"gemini:", "\"Z2VtaW5pO"],
+        signatures_are_bytes: true,
     },
 ];
 
@@ -196,7 +196,7 @@ impl Family {
             Some(begin) => name.strip_prefix(begin).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())),
             None => name.starts_with(begin),
         };
-        Self::ALL.into_iter().find(|family| family.vendor().models.iter().any(|begin| begins(begin)))
+        Self::ALL.into_iter().find(|family| family.vendor().model_prefixes.iter().any(|begin| begins(begin)))
     }
 
     /// Returns the provider details for this family.
@@ -209,7 +209,7 @@ impl Vendor {
     /// Returns whether a client header should be forwarded to this provider.
     pub fn accepts_header(&self, name: &str) -> bool {
         let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
-        is_among(self.client_headers) && !is_among(self.held_back)
+        is_among(self.client_headers) && !is_among(self.withheld_headers)
     }
 
     /// Returns the format in which this provider accepts a request received as `wire`, or `None` if it has no
@@ -235,9 +235,9 @@ mod tests {
         for family in Family::ALL {
             let vendor = family.vendor();
             assert_eq!(vendor.wires.0.family(), family);
-            assert_eq!(vendor.seals[0], format!("\"{}:", vendor.name));
+            assert_eq!(vendor.signature_prefixes[0], format!("\"{}:", vendor.name));
             let as_bytes = format!("\"{}", STANDARD.encode(format!("{}:{}", vendor.name, "seal")));
-            assert!(as_bytes.starts_with(vendor.seals[1]), "{as_bytes}");
+            assert!(as_bytes.starts_with(vendor.signature_prefixes[1]), "{as_bytes}");
         }
     }
 

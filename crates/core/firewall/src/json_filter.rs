@@ -20,14 +20,14 @@ const NAME_MAX: usize = 64;
 pub struct JsonFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
-    goes: TextDestination,
+    destination: TextDestination,
     /// The filter for the current string.
-    text: ResponseFilter,
+    string_filter: ResponseFilter,
     state: State,
     /// The original encoding of the part of the current string that has not been forwarded yet.
-    written: RawSegments,
+    raw_segments: RawSegments,
     /// The most recent string, which might be a member name.
-    last: String,
+    last_string: String,
     member: String,
 }
 
@@ -83,11 +83,11 @@ impl JsonFilter {
         Self {
             scanner,
             modes,
-            goes: destination,
-            text,
+            destination,
+            string_filter: text,
             state: State::Between,
-            written: RawSegments::default(),
-            last: String::new(),
+            raw_segments: RawSegments::default(),
+            last_string: String::new(),
             member: String::new(),
         }
     }
@@ -101,15 +101,15 @@ impl JsonFilter {
                 State::Between => match letter {
                     '"' => {
                         self.state = State::Text;
-                        self.last.clear();
-                        out(FilterEvent::Same("\""));
+                        self.last_string.clear();
+                        out(FilterEvent::Unchanged("\""));
                     }
                     '-' | '0'..='9' => self.state = State::Number(letter.to_string()),
                     _ => {
                         if letter == ':' {
-                            self.member = std::mem::take(&mut self.last);
+                            self.member = std::mem::take(&mut self.last_string);
                         }
-                        out(FilterEvent::Same(&rest[..length]));
+                        out(FilterEvent::Unchanged(&rest[..length]));
                     }
                 },
                 State::Number(digits) => match letter {
@@ -128,7 +128,7 @@ impl JsonFilter {
                     }
                     if letter == '"' {
                         self.end_text(values, out);
-                        out(FilterEvent::Same("\""));
+                        out(FilterEvent::Unchanged("\""));
                     } else {
                         self.state = State::Escape("\\".to_owned());
                     }
@@ -157,23 +157,23 @@ impl JsonFilter {
             State::Text => self.end_text(values, out),
             State::Escape(raw) => {
                 self.end_text(values, out);
-                out(FilterEvent::Same(&raw));
+                out(FilterEvent::Unchanged(&raw));
             }
         }
     }
 
     fn push_text(&mut self, values: &Placeholders, text: &str, raw: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        if self.last.len() < NAME_MAX {
-            self.last.push_str(&text[..text.floor_char_boundary(NAME_MAX)]);
+        if self.last_string.len() < NAME_MAX {
+            self.last_string.push_str(&text[..text.floor_char_boundary(NAME_MAX)]);
         }
-        let written = &mut self.written;
+        let written = &mut self.raw_segments;
         written.push(text, raw);
-        self.text.push(values, text, &self.member, &mut |step| write(step, written, out));
+        self.string_filter.push(values, text, &self.member, &mut |step| write(step, written, out));
     }
 
     fn end_text(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let written = &mut self.written;
-        self.text.finish(values, &self.member, &mut |step| write(step, written, out));
+        let written = &mut self.raw_segments;
+        self.string_filter.finish(values, &self.member, &mut |step| write(step, written, out));
         self.state = State::Between;
     }
 
@@ -181,7 +181,7 @@ impl JsonFilter {
         let State::Number(digits) = std::mem::replace(&mut self.state, State::Between) else { return };
         let is_whole = digits.bytes().all(|byte| byte.is_ascii_digit());
         if !is_whole || digits.len() < DIGITS_MIN {
-            return out(FilterEvent::Same(&digits));
+            return out(FilterEvent::Unchanged(&digits));
         }
         let mut acting = None;
         for found in self.scanner.find(&self.modes, &digits, &self.member) {
@@ -192,13 +192,13 @@ impl JsonFilter {
             }
         }
         match acting {
-            None => out(FilterEvent::Same(&digits)),
+            None => out(FilterEvent::Unchanged(&digits)),
             Some((Mode::Enforce, rule)) => out(FilterEvent::Blocked(rule)),
-            Some(_) if self.goes != TextDestination::ToClient => out(FilterEvent::Same(&digits)),
+            Some(_) if self.destination != TextDestination::ToClient => out(FilterEvent::Unchanged(&digits)),
             Some((_, rule)) => {
                 let text = values.response_replacement(self.scanner.name(rule), &digits);
                 let quoted = if text == digits { text } else { format!("\"{text}\"") };
-                out(FilterEvent::Other { was: &digits, text: &quoted });
+                out(FilterEvent::Replaced { original: &digits, text: &quoted });
             }
         }
     }
@@ -206,11 +206,11 @@ impl JsonFilter {
 
 fn write(step: FilterEvent<'_>, written: &mut RawSegments, out: &mut dyn FnMut(FilterEvent<'_>)) {
     match step {
-        FilterEvent::Same(text) => out(FilterEvent::Same(&written.take(text.len()))),
-        FilterEvent::Other { was, text } => {
+        FilterEvent::Unchanged(text) => out(FilterEvent::Unchanged(&written.take(text.len()))),
+        FilterEvent::Replaced { original: was, text } => {
             let raw = written.take(was.len());
             let quoted = serde_json::to_string(text).unwrap_or_default();
-            out(FilterEvent::Other { was: &raw, text: &quoted[1..quoted.len() - 1] });
+            out(FilterEvent::Replaced { original: &raw, text: &quoted[1..quoted.len() - 1] });
         }
         FilterEvent::Found(_) | FilterEvent::Blocked(_) => out(step),
     }
@@ -250,7 +250,7 @@ mod tests {
         };
         let rules = [("email".to_owned(), rule(Detector::BuiltIn)), ("pin".to_owned(), digits)].into();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Response);
         let mut values = Placeholders::new([1; 32]);
         let own = values.redact("words", DataClass::Personal, "a \\\"b\"").to_owned();
         let [mail, pin] = [("email", "x@y.de"), ("pin", "12345678")].map(|(rule, text)| values.compute(rule, text, 6));
@@ -268,7 +268,7 @@ mod tests {
             let mut json = JsonFilter::new(scanner.clone(), modes.clone(), *goes);
             let mut out = String::new();
             let mut write = |step: FilterEvent<'_>| match step {
-                FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+                FilterEvent::Unchanged(text) | FilterEvent::Replaced { text, .. } => out.push_str(text),
                 FilterEvent::Blocked(_) => out.push_str("[end]"),
                 FilterEvent::Found(_) => {}
             };
@@ -282,12 +282,12 @@ mod tests {
     #[test]
     fn truncated_json_is_forwarded_unchanged() {
         let scanner = Arc::new(Scanner::new(&RuleSet::default()).unwrap());
-        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Response);
         for text in [r#"{"a":"b\"#, r#"{"a":"b\u00"#, r#"{"a":12345678"#, "\"", r#""\ud83d\n x"#, "plain é"] {
             let mut json = JsonFilter::new(scanner.clone(), modes.clone(), TextDestination::ToClient);
             let mut out = String::new();
             let mut write = |step: FilterEvent<'_>| {
-                if let FilterEvent::Same(text) = step {
+                if let FilterEvent::Unchanged(text) = step {
                     out.push_str(text);
                 }
             };

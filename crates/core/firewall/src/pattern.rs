@@ -66,11 +66,11 @@ impl MatchStarts {
 pub(crate) struct Pattern {
     kind: Kind,
     /// The maximum length of a match, in bytes.
-    pub(crate) longest: usize,
+    pub(crate) max_match_len: usize,
     /// Whether a match must start at a word boundary, and whether it must end at a word boundary.
-    pub(crate) bounds: [bool; 2],
+    pub(crate) word_boundaries: [bool; 2],
     /// The character classes that every match contains.
-    pub(crate) needs: CharClasses,
+    pub(crate) required_classes: CharClasses,
 }
 
 /// A bit set of character classes that most texts lack.
@@ -122,7 +122,7 @@ pub(crate) enum MatchStatus {
     /// All matches have been reported.
     Done,
     /// The text ended before all matches could be determined.
-    Open,
+    NeedsMoreInput,
 }
 
 impl Pattern {
@@ -173,9 +173,9 @@ impl Pattern {
         let needs = CharClasses((0..).zip(CLASS_PREDICATES).filter(is_needed).map(|(bit, _)| 1 << bit).sum());
         Ok(Self {
             kind: Kind::Expression { automaton: Box::new(automaton), start },
-            longest: max_match_len,
-            bounds,
-            needs,
+            max_match_len,
+            word_boundaries: bounds,
+            required_classes: needs,
         })
     }
 
@@ -191,7 +191,12 @@ impl Pattern {
         let max_match_len = all.iter().map(String::len).max().unwrap_or(0);
         let tree = WordTree::builder().ascii_case_insensitive(true).prefilter(false).build(&all);
         let tree = tree.map_err(|_| "the word list is too long".to_owned())?;
-        Ok(Self { kind: Kind::Words(Box::new(tree)), longest: max_match_len, bounds: [true; 2], needs: CharClasses(0) })
+        Ok(Self {
+            kind: Kind::Words(Box::new(tree)),
+            max_match_len,
+            word_boundaries: [true; 2],
+            required_classes: CharClasses(0),
+        })
     }
 
     /// Computes the possible starts of a match.
@@ -219,12 +224,12 @@ impl Pattern {
 
     /// Appends the lengths of all matches at the start of `text` to `ends`, shortest first.
     pub(crate) fn match_prefix(&self, text: &[u8], ends: &mut Vec<usize>) -> MatchStatus {
-        let within = &text[..text.len().min(self.longest)];
+        let within = &text[..text.len().min(self.max_match_len)];
         let is_open = match &self.kind {
             Kind::Expression { automaton, start } => match_regex(automaton, *start, within, ends),
             Kind::Words(tree) => match_words(tree, within, ends),
         };
-        if is_open && within.len() == text.len() { MatchStatus::Open } else { MatchStatus::Done }
+        if is_open && within.len() == text.len() { MatchStatus::NeedsMoreInput } else { MatchStatus::Done }
     }
 }
 

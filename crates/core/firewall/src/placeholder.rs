@@ -25,16 +25,16 @@ const SEARCH_BYTES_MAX: usize = 256 << 20;
 #[derive(Clone, Default)]
 pub struct Placeholders {
     secret: [u8; 32],
-    of_values: BTreeMap<(String, String), String>,
+    by_value: BTreeMap<(String, String), String>,
     values: BTreeMap<String, OriginalValue>,
     /// The URLs with redacted values that the client sent, each truncated after a placeholder.
-    addresses: BTreeSet<String>,
+    urls: BTreeSet<String>,
     /// The placeholders, keyed by the uppercase form of the name between their brackets.
     names: BTreeMap<String, String>,
     pub(crate) numbers: RequestNumbers,
     /// Whether the client is a coding agent, which builds new URLs for the hosts that it knows.
-    pub(crate) is_of_agent: bool,
-    searched: usize,
+    pub(crate) is_coding_agent: bool,
+    searched_bytes: usize,
 }
 
 /// The original value behind a placeholder.
@@ -60,7 +60,7 @@ impl Placeholders {
 
     /// Sets whether the request comes from a coding agent.
     pub fn with_coding_agent(self, is_coding_agent: bool) -> Self {
-        Self { is_of_agent: is_coding_agent, ..self }
+        Self { is_coding_agent, ..self }
     }
 
     /// Returns whether no values have been replaced.
@@ -71,14 +71,14 @@ impl Placeholders {
     /// Returns the placeholder for a matched value, and records the value so that it can be restored.
     pub fn redact(&mut self, rule: &str, class: DataClass, text: &str) -> &str {
         let name = (rule.to_owned(), text.to_owned());
-        if !self.of_values.contains_key(&name) {
+        if !self.by_value.contains_key(&name) {
             let short = self.compute(rule, text, DIGITS);
             let is_taken = self.values.get(&short).is_some_and(|value| value.text != text);
             let placeholder = if is_taken { self.compute(rule, text, COLLISION_DIGITS) } else { short };
             self.insert(&placeholder, OriginalValue { text: text.to_owned(), class: Some(class) });
-            self.of_values.insert(name.clone(), placeholder);
+            self.by_value.insert(name.clone(), placeholder);
         }
-        &self.of_values[&name]
+        &self.by_value[&name]
     }
 
     /// Splits a match into the ranges that each get a placeholder.
@@ -86,7 +86,7 @@ impl Placeholders {
     /// For a coding agent, each line gets a separate placeholder that excludes the line number and indentation. The
     /// agent can rewrite the lines with different numbers and indentation, or with patch markers.
     pub fn split_match(&self, text: &str, at: Range<usize>) -> Vec<Range<usize>> {
-        if !self.is_of_agent || !text[at.clone()].contains('\n') {
+        if !self.is_coding_agent || !text[at.clone()].contains('\n') {
             return vec![at];
         }
         let mut parts = Vec::new();
@@ -110,13 +110,13 @@ impl Placeholders {
     /// These values were restored in the arguments, possibly without the context that a rule needs to detect them. An
     /// example is two lines of a key in a patch. `edits` is sorted by position before and after the call.
     pub fn redact_known(&mut self, text: &str, edits: &mut Vec<(Range<usize>, String)>) {
-        let searched = self.searched.saturating_add(self.of_values.len().saturating_mul(text.len() + 1));
-        if !self.is_of_agent || searched > SEARCH_BYTES_MAX {
+        let searched = self.searched_bytes.saturating_add(self.by_value.len().saturating_mul(text.len() + 1));
+        if !self.is_coding_agent || searched > SEARCH_BYTES_MAX {
             return;
         }
-        self.searched = searched;
+        self.searched_bytes = searched;
         let mut known = Vec::new();
-        for ((_, value), placeholder) in &self.of_values {
+        for ((_, value), placeholder) in &self.by_value {
             let is_letter = |letter: char| letter.is_ascii_alphanumeric();
             let places = text.match_indices(value).map(|(at, _)| at..at + value.len());
             let words =
@@ -145,7 +145,7 @@ impl Placeholders {
     /// Returns the replacement for a value in a response: the value itself if the client sent it, and otherwise a
     /// placeholder.
     pub fn response_replacement(&self, rule: &str, text: &str) -> String {
-        match self.of_values.contains_key(&(rule.to_owned(), text.to_owned())) {
+        match self.by_value.contains_key(&(rule.to_owned(), text.to_owned())) {
             true => text.to_owned(),
             false => self.compute(rule, text, DIGITS),
         }
@@ -163,8 +163,8 @@ impl Placeholders {
             from = match end.filter(|&end| self.values.contains_key(&text[at..end])) {
                 Some(end) => {
                     let rest = if watch.is_in_host() { text[end..].split(ends_host).next() } else { None };
-                    let address = watch.push_placeholder(&text[at..end]).filter(|_| self.addresses.len() < URLS_MAX);
-                    self.addresses.extend(address.map(|address| format!("{address}{}", rest.unwrap_or_default())));
+                    let address = watch.push_placeholder(&text[at..end]).filter(|_| self.urls.len() < URLS_MAX);
+                    self.urls.extend(address.map(|address| format!("{address}{}", rest.unwrap_or_default())));
                     end
                 }
                 None => {
@@ -183,7 +183,7 @@ impl Placeholders {
     /// Returns whether the client sent a URL that starts with `prefix`. If the placeholder is in the host, `prefix`
     /// must include the rest of the host.
     pub(crate) fn has_url(&self, prefix: &str) -> bool {
-        self.addresses.contains(prefix)
+        self.urls.contains(prefix)
     }
 
     /// Returns the ranges in the client's text that equal one of this request's placeholders, whether by accident or on

@@ -8,11 +8,11 @@ use std::borrow::Cow;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PlaceholderMatch<'a> {
     /// The text does not start with a placeholder.
-    Other,
+    NoMatch,
     /// More input is needed to decide.
-    Open,
+    NeedsMoreInput,
     /// The text starts with this placeholder, with this length in bytes and this escaping.
-    StandIn(&'a str, usize, EscapeStyle),
+    Found(&'a str, usize, EscapeStyle),
 }
 
 /// The escaping of the text around a placeholder, which must also be applied to the restored value.
@@ -45,12 +45,12 @@ pub(crate) fn can_start(byte: u8, is_in_word: bool) -> bool {
 pub(crate) fn match_placeholder<'a>(values: &'a Placeholders, text: &[u8], is_whole: bool) -> PlaceholderMatch<'a> {
     let each = BRACKETS.into_iter().map(|brackets| match_delimited(values, text, brackets));
     each.into_iter()
-        .find(|one| *one != PlaceholderMatch::Other && !(is_whole && *one == PlaceholderMatch::Open))
+        .find(|one| *one != PlaceholderMatch::NoMatch && !(is_whole && *one == PlaceholderMatch::NeedsMoreInput))
         .unwrap_or_else(|| {
             // A placeholder without brackets can be terminated by the end of the text, so simulate that end with a space.
             let ended = (is_whole && text.len() <= NAME_MAX)
                 .then(|| match_delimited(values, &[text, b" "].concat(), ("", "", EscapeStyle::None)));
-            ended.filter(|one| *one != PlaceholderMatch::Open).unwrap_or(PlaceholderMatch::Other)
+            ended.filter(|one| *one != PlaceholderMatch::NeedsMoreInput).unwrap_or(PlaceholderMatch::NoMatch)
         })
 }
 
@@ -63,15 +63,15 @@ fn match_delimited<'a>(
     (before, after, escapes): (&str, &str, EscapeStyle),
 ) -> PlaceholderMatch<'a> {
     match match_prefix(text, before) {
-        None => return PlaceholderMatch::Open,
-        Some(false) => return PlaceholderMatch::Other,
+        None => return PlaceholderMatch::NeedsMoreInput,
+        Some(false) => return PlaceholderMatch::NoMatch,
         Some(true) => {}
     }
     let mut name = String::new();
     let mut at = before.len();
     loop {
         let letter = match text[at..] {
-            [] | [b'\\'] => return PlaceholderMatch::Open,
+            [] | [b'\\'] => return PlaceholderMatch::NeedsMoreInput,
             [b'\\', b'_', ..] => {
                 at += 1;
                 b'_'
@@ -87,13 +87,13 @@ fn match_delimited<'a>(
                 _ => match_prefix(&text[at..], after),
             };
             match is_over {
-                None => return PlaceholderMatch::Open,
-                Some(true) => return PlaceholderMatch::StandIn(placeholder, at + after.len(), escapes),
+                None => return PlaceholderMatch::NeedsMoreInput,
+                Some(true) => return PlaceholderMatch::Found(placeholder, at + after.len(), escapes),
                 Some(false) => {}
             }
         }
         if !may_continue {
-            return PlaceholderMatch::Other;
+            return PlaceholderMatch::NoMatch;
         }
     }
 }

@@ -23,18 +23,18 @@ pub enum TextDestination {
         is_trusted: bool,
     },
     /// The text is signed and will be sent back to the model. It must not change, so no values are restored.
-    Sealed,
+    Signed,
 }
 
 /// An output event of the response filter. Events are emitted in text order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FilterEvent<'a> {
     /// Text that is forwarded unchanged.
-    Same(&'a str),
+    Unchanged(&'a str),
     /// Text that is replaced.
-    Other {
+    Replaced {
         /// The original text.
-        was: &'a str,
+        original: &'a str,
         /// The replacement text.
         text: &'a str,
     },
@@ -50,10 +50,10 @@ pub struct ResponseFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
     /// The stream for the rules that redact or block, or `None` if there are no such rules.
-    acting: Option<TextStream>,
+    enforcing: Option<TextStream>,
     /// The stream for the rules that only monitor. This stream never delays the output.
-    counting: Option<TextStream>,
-    returning: Restorer,
+    monitoring: Option<TextStream>,
+    restorer: Restorer,
 }
 
 impl ResponseFilter {
@@ -69,19 +69,14 @@ impl ResponseFilter {
         };
         let enforcing = only(Mode::is_enforcing);
         let monitoring = only(|mode| mode == Mode::Monitor);
-        let restorer = Restorer {
-            goes: destination,
-            waits: String::new(),
-            address: UrlTracker::default(),
-            host: None,
-            is_in_word: false,
-        };
-        Self { scanner, modes, acting: enforcing, counting: monitoring, returning: restorer }
+        let restorer =
+            Restorer { destination, pending: String::new(), url: UrlTracker::default(), host: None, is_in_word: false };
+        Self { scanner, modes, enforcing, monitoring, restorer }
     }
 
     /// Processes the next chunk of the text, and passes the resulting events to `out`.
     pub fn push(&mut self, values: &Placeholders, piece: &str, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let Self { scanner, modes, acting: enforcing, counting: monitoring, returning } = self;
+        let Self { scanner, modes, enforcing, monitoring, restorer: returning } = self;
         if let Some(monitoring) = monitoring {
             monitoring.push(piece, member, &mut |part| report_match(&part, out));
         }
@@ -95,7 +90,7 @@ impl ResponseFilter {
 
     /// Processes the end of the text, and flushes all buffered output.
     pub fn finish(&mut self, values: &Placeholders, member: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let Self { scanner, modes, acting: enforcing, counting: monitoring, returning } = self;
+        let Self { scanner, modes, enforcing, monitoring, restorer: returning } = self;
         if let Some(monitoring) = monitoring {
             monitoring.finish(member, &mut |part| report_match(&part, out));
         }
@@ -103,14 +98,14 @@ impl ResponseFilter {
             enforcing.finish(member, &mut |part| apply_mode(scanner, modes, values, returning, part, out));
         }
         returning.flush(values, out);
-        returning.resolve_host_placeholder(values, HostState::Ends, out);
-        (returning.address, returning.is_in_word) = (UrlTracker::default(), false);
+        returning.resolve_host_placeholder(values, HostState::Complete, out);
+        (returning.url, returning.is_in_word) = (UrlTracker::default(), false);
     }
 
     /// Returns the number of bytes that are held back.
     pub fn buffered_bytes(&self) -> usize {
-        let host = self.returning.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
-        self.acting.as_ref().map_or(0, TextStream::buffered_bytes) + self.returning.waits.len() + host
+        let host = self.restorer.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
+        self.enforcing.as_ref().map_or(0, TextStream::buffered_bytes) + self.restorer.pending.len() + host
     }
 }
 
@@ -133,17 +128,17 @@ fn apply_mode(
         ScanEvent::Found(rule) => out(FilterEvent::Found(rule)),
         ScanEvent::Match(rule, original) => {
             restorer.flush(values, out);
-            restorer.resolve_host_placeholder(values, HostState::GoesOn, out);
+            restorer.resolve_host_placeholder(values, HostState::Continues, out);
             restorer.is_in_word = false;
             if modes[usize::from(rule)] == Mode::Enforce {
                 out(FilterEvent::Blocked(rule));
-            } else if restorer.goes == TextDestination::Sealed
-                || matches!(restorer.goes, TextDestination::ToTool { .. })
+            } else if restorer.destination == TextDestination::Signed
+                || matches!(restorer.destination, TextDestination::ToTool { .. })
             {
                 // Tool arguments contain the model's or the client's own values. Leave them unchanged, because a
                 // placeholder that a tool writes to a file could never be resolved.
-                restorer.address.advance(original);
-                out(FilterEvent::Same(original));
+                restorer.url.advance(original);
+                out(FilterEvent::Unchanged(original));
             } else {
                 let is_own = scanner.scans_both_directions(rule) && values.numbers.contains(original);
                 let text = if is_own {
@@ -151,11 +146,11 @@ fn apply_mode(
                 } else {
                     values.response_replacement(scanner.name(rule), original)
                 };
-                restorer.address.advance(&text);
+                restorer.url.advance(&text);
                 out(if text == original {
-                    FilterEvent::Same(original)
+                    FilterEvent::Unchanged(original)
                 } else {
-                    FilterEvent::Other { was: original, text: &text }
+                    FilterEvent::Replaced { original, text: &text }
                 });
             }
         }
@@ -168,10 +163,10 @@ fn apply_mode(
 /// URL to exfiltrate the value.
 #[derive(Debug)]
 struct Restorer {
-    goes: TextDestination,
+    destination: TextDestination,
     /// Buffered text that might be the start of a placeholder.
-    waits: String,
-    address: UrlTracker,
+    pending: String,
+    url: UrlTracker,
     /// A pending placeholder in the host of a URL, and the text after it. The value is restored if the client sent the
     /// same host.
     host: Option<(PlaceholderSpelling, String)>,
@@ -182,7 +177,7 @@ struct Restorer {
 /// A placeholder together with the spelling that the model used for it.
 #[derive(Debug)]
 struct PlaceholderSpelling {
-    stand_in: String,
+    placeholder: String,
     text: String,
     escapes: EscapeStyle,
 }
@@ -191,11 +186,11 @@ struct PlaceholderSpelling {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HostState {
     /// The host is complete.
-    Ends,
+    Complete,
     /// The host is complete unless another placeholder follows.
     MayEnd,
     /// The host continues with a rule's match.
-    GoesOn,
+    Continues,
 }
 
 /// The maximum number of bytes that are buffered while waiting for the end of a host.
@@ -203,13 +198,13 @@ const HOST_MAX: usize = 256;
 
 impl Restorer {
     fn push(&mut self, values: &Placeholders, piece: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        if values.is_empty() || self.goes == TextDestination::Sealed {
-            return out(FilterEvent::Same(piece));
+        if values.is_empty() || self.destination == TextDestination::Signed {
+            return out(FilterEvent::Unchanged(piece));
         }
-        if self.waits.is_empty() {
+        if self.pending.is_empty() {
             return self.restore(values, piece, false, out);
         }
-        let text = std::mem::take(&mut self.waits) + piece;
+        let text = std::mem::take(&mut self.pending) + piece;
         self.restore(values, &text, false, out);
     }
 
@@ -225,7 +220,7 @@ impl Restorer {
                     let may_continue = rest.is_empty() || rest.starts_with(['<', '\\']);
                     self.resolve_host_placeholder(
                         values,
-                        if may_continue { HostState::MayEnd } else { HostState::Ends },
+                        if may_continue { HostState::MayEnd } else { HostState::Complete },
                         out,
                     );
                 }
@@ -239,23 +234,23 @@ impl Restorer {
                     std::mem::replace(&mut is_in_word, byte.is_ascii_alphanumeric()),
                 );
                 may.then(|| (at, placeholder_variants::match_placeholder(values, &bytes[at..], is_whole)))
-                    .filter(|(_, it)| *it != PlaceholderMatch::Other)
+                    .filter(|(_, it)| *it != PlaceholderMatch::NoMatch)
             });
-            let (at, begins) = next.unwrap_or((rest.len(), PlaceholderMatch::Other));
+            let (at, begins) = next.unwrap_or((rest.len(), PlaceholderMatch::NoMatch));
             self.emit_unchanged(&rest[..at], out);
-            let PlaceholderMatch::StandIn(placeholder, length, escapes) = begins else {
-                return self.waits.push_str(&rest[at..]);
+            let PlaceholderMatch::Found(placeholder, length, escapes) = begins else {
+                return self.pending.push_str(&rest[at..]);
             };
             let written = PlaceholderSpelling {
-                stand_in: placeholder.to_owned(),
+                placeholder: placeholder.to_owned(),
                 text: rest[at..at + length].to_owned(),
                 escapes,
             };
             (rest, self.is_in_word) = (&rest[at + length..], false);
-            if self.address.is_in_host() {
+            if self.url.is_in_host() {
                 self.host = Some((written, String::new()));
             } else {
-                let is_own = self.address.push_placeholder(placeholder).is_some_and(|address| values.has_url(address));
+                let is_own = self.url.push_placeholder(placeholder).is_some_and(|address| values.has_url(address));
                 self.emit_restored(values, &written, is_own, out);
             }
         }
@@ -269,21 +264,21 @@ impl Restorer {
         out: &mut dyn FnMut(FilterEvent<'_>),
     ) {
         let Some((written, rest)) = self.host.take() else { return };
-        let before = self.address.text();
-        let placeholder = &written.stand_in;
-        let was_sent = host != HostState::GoesOn && values.has_url(&format!("{before}{placeholder}{rest}"));
+        let before = self.url.text();
+        let placeholder = &written.placeholder;
+        let was_sent = host != HostState::Continues && values.has_url(&format!("{before}{placeholder}{rest}"));
         let is_machine = |value: &str| match value.contains('@') {
             // A password followed by `@` and a host looks like an email address.
             true => before.ends_with(['/', ':']),
             false => value.parse::<std::net::IpAddr>().is_ok() && before.ends_with(['/', '@']),
         };
         // The value alone determines the destination of the URL, regardless of the port and path.
-        let is_own_machine = values.is_of_agent
-            && host == HostState::Ends
+        let is_own_machine = values.is_coding_agent
+            && host == HostState::Complete
             && (rest.is_empty() || rest.starts_with(':') && !rest.contains(['@', '%', '&']))
             && values.value(placeholder).is_some_and(|value| is_machine(&value.text));
         self.emit_restored(values, &written, was_sent || is_own_machine, out);
-        self.address.push_placeholder(placeholder);
+        self.url.push_placeholder(placeholder);
         self.emit_unchanged(&rest, out);
     }
 
@@ -294,34 +289,36 @@ impl Restorer {
         is_client_url: bool,
         out: &mut dyn FnMut(FilterEvent<'_>),
     ) {
-        match values.value(&written.stand_in).filter(|value| self.can_restore(value.class, is_client_url)) {
-            Some(value) => out(FilterEvent::Other { was: &written.text, text: &written.escapes.escape(&value.text) }),
-            None => out(FilterEvent::Same(&written.text)),
+        match values.value(&written.placeholder).filter(|value| self.can_restore(value.class, is_client_url)) {
+            Some(value) => {
+                out(FilterEvent::Replaced { original: &written.text, text: &written.escapes.escape(&value.text) })
+            }
+            None => out(FilterEvent::Unchanged(&written.text)),
         }
     }
 
     fn can_restore(&self, class: Option<DataClass>, is_client_url: bool) -> bool {
-        match (class, self.goes) {
+        match (class, self.destination) {
             // The client typed this placeholder-like text itself.
             (None, _) => true,
-            _ if self.address.is_in_url() && !is_client_url => false,
+            _ if self.url.is_in_url() && !is_client_url => false,
             (Some(_), TextDestination::ToClient)
             | (Some(DataClass::Personal | DataClass::Attack), TextDestination::ToTool { .. }) => true,
             (Some(_), TextDestination::ToTool { is_trusted }) => is_trusted,
-            (Some(_), TextDestination::Sealed) => false,
+            (Some(_), TextDestination::Signed) => false,
         }
     }
 
     fn emit_unchanged(&mut self, text: &str, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        self.address.advance(text);
+        self.url.advance(text);
         if let Some(last) = text.bytes().next_back() {
             self.is_in_word = last.is_ascii_alphanumeric();
-            out(FilterEvent::Same(text));
+            out(FilterEvent::Unchanged(text));
         }
     }
 
     fn flush(&mut self, values: &Placeholders, out: &mut dyn FnMut(FilterEvent<'_>)) {
-        let pending = std::mem::take(&mut self.waits);
+        let pending = std::mem::take(&mut self.pending);
         self.restore(values, &pending, true, out);
     }
 }
@@ -336,7 +333,7 @@ mod tests {
         let rule = |mode| Rule { modes: [(RuleScope::Cluster, mode)].into(), ..Rule::default() };
         let rules = modes.iter().map(|(name, mode)| ((*name).to_owned(), rule(*mode))).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Response);
         (scanner, modes)
     }
 
@@ -349,7 +346,7 @@ mod tests {
         let mut text = ResponseFilter::new(scanner.clone(), modes.clone(), goes);
         let mut out = String::new();
         let mut write = |step: FilterEvent<'_>| match step {
-            FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+            FilterEvent::Unchanged(text) | FilterEvent::Replaced { text, .. } => out.push_str(text),
             FilterEvent::Blocked(_) => out.push_str("[end]"),
             FilterEvent::Found(_) => {}
         };
@@ -372,7 +369,7 @@ mod tests {
                 (TextDestination::ToClient, with("ann@b.de", "4111")),
                 (TextDestination::ToTool { is_trusted: true }, with("ann@b.de", "4111")),
                 (TextDestination::ToTool { is_trusted: false }, with("ann@b.de", &card)),
-                (TextDestination::Sealed, text.clone()),
+                (TextDestination::Signed, text.clone()),
             ] {
                 for cut in 0..=text.len() {
                     assert_eq!(

@@ -24,8 +24,8 @@ const GROUP_SIZE: usize = 64;
 pub struct Scanner {
     rules: Vec<CompiledRule>,
     /// One prefilter for every 64 rules.
-    groups: Vec<Prefilter>,
-    clean: CleanTexts,
+    prefilters: Vec<Prefilter>,
+    clean_cache: CleanTexts,
 }
 
 /// A prefilter that uses the first bytes at a position to select the rules that can match there. Each mask has one bit
@@ -50,7 +50,7 @@ impl Prefilter {
         let pairs = || vec![0; 32 * 32].into_boxed_slice();
         let mut group = Self { first: [0; 256], pairs: [pairs(), pairs()], anywhere: 0 };
         for (bit, pattern) in rules.iter().enumerate().filter_map(|(bit, rule)| Some((bit, rule.pattern.as_ref()?))) {
-            group.anywhere |= u64::from(!pattern.bounds[0]) << bit;
+            group.anywhere |= u64::from(!pattern.word_boundaries[0]) << bit;
             let MatchStarts { first, pairs } = pattern.match_starts();
             group.first.iter_mut().zip(first).for_each(|(mask, may)| *mask |= u64::from(may) << bit);
             for (table, rows) in group.pairs.iter_mut().zip(pairs) {
@@ -86,18 +86,18 @@ struct CompiledRule {
     pattern: Option<Pattern>,
     check: fn(&str) -> bool,
     /// The context words, one of which must precede a match, or `None` if the rule needs no context.
-    near: Option<AhoCorasick>,
+    context_words: Option<AhoCorasick>,
     allow: Vec<AllowPattern>,
     /// The scope whose exceptions this copy of the rule includes. The copy with `None` handles requests without scoped
     /// exceptions.
-    of: Option<RuleScope>,
+    exception_scope: Option<RuleScope>,
 }
 
 #[derive(Debug)]
 enum AllowPattern {
-    Whole(String),
-    Begin(String),
-    End(String),
+    Exact(String),
+    Prefix(String),
+    Suffix(String),
 }
 
 /// The direction in which a text travels.
@@ -106,7 +106,7 @@ pub enum Direction {
     /// From a client to a model.
     Request,
     /// From a model to a client.
-    Answer,
+    Response,
 }
 
 /// The mode of each rule for one request, indexed by rule.
@@ -118,16 +118,16 @@ pub struct RuleMatch {
     /// The index of the rule in its scanner.
     pub rule: u16,
     /// The byte range of the match.
-    pub at: Range<usize>,
+    pub range: Range<usize>,
 }
 
 /// The state of a partial scan, which allows the scan to resume when more text arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The earliest offset at which the next match can start.
-    pub at: usize,
+    pub offset: usize,
     /// The end offset of each rule's last match. The rule's next match cannot start before this offset.
-    ends: Vec<(u16, usize)>,
+    match_ends: Vec<(u16, usize)>,
     /// The tracker for table headers, which is used only if the complete text is available.
     table: Option<HeaderTracker>,
 }
@@ -135,8 +135,8 @@ pub struct Progress {
 impl Progress {
     /// Adjusts the offsets after `by` bytes have been removed from the start of the text.
     pub fn shift(&mut self, by: usize) {
-        self.at -= by;
-        self.ends.retain_mut(|(_, end)| {
+        self.offset -= by;
+        self.match_ends.retain_mut(|(_, end)| {
             *end = end.saturating_sub(by);
             *end > 0
         });
@@ -157,14 +157,14 @@ impl Scanner {
         });
         let rules = each.collect::<Result<Vec<_>, _>>()?;
         let groups = rules.chunks(GROUP_SIZE).map(Prefilter::new).collect();
-        Ok(Self { rules, groups, clean: CleanTexts::default() })
+        Ok(Self { rules, prefilters: groups, clean_cache: CleanTexts::default() })
     }
 
     /// Returns the mode of each rule for a request or its response.
     pub fn modes(&self, subject: RuleSubject<'_>, direction: Direction) -> Modes {
         let mode = |compiled: &CompiledRule| match (compiled.rule.looks_at, direction) {
-            (ScanTarget::Requests, Direction::Answer) | (ScanTarget::Answers, Direction::Request) => Mode::Disabled,
-            _ if compiled.rule.exception_scope(subject) != compiled.of.as_ref() => Mode::Disabled,
+            (ScanTarget::Requests, Direction::Response) | (ScanTarget::Answers, Direction::Request) => Mode::Disabled,
+            _ if compiled.rule.exception_scope(subject) != compiled.exception_scope.as_ref() => Mode::Disabled,
             _ => compiled.rule.mode(subject),
         };
         self.rules.iter().map(mode).collect()
@@ -204,20 +204,20 @@ impl Scanner {
     /// back.
     pub fn max_match_len(&self, modes: &Modes) -> usize {
         let acting = self.rules.iter().zip(modes.iter()).filter(|(_, mode)| mode.is_enforcing());
-        acting.filter_map(|(rule, _)| rule.pattern.as_ref()).map(|pattern| pattern.longest).max().unwrap_or(0)
+        acting.filter_map(|(rule, _)| rule.pattern.as_ref()).map(|pattern| pattern.max_match_len).max().unwrap_or(0)
     }
 
     /// Finds all matches in a complete text.
     pub fn find(&self, modes: &Modes, text: &str, member: &str) -> Vec<RuleMatch> {
         let mut found = Vec::new();
-        let hash = (text.len() >= BYTES_MIN).then(|| self.clean.hash(modes, text, member));
-        if hash.is_some_and(|hash| self.clean.contains(hash)) {
+        let hash = (text.len() >= BYTES_MIN).then(|| self.clean_cache.hash(modes, text, member));
+        if hash.is_some_and(|hash| self.clean_cache.contains(hash)) {
             return found;
         }
         let mut progress = Progress { table: Some(HeaderTracker::default()), ..Progress::default() };
         self.scan(modes, text, member, true, &mut progress, &mut found);
         if let (Some(hash), true) = (hash, found.is_empty()) {
-            self.clean.add(hash);
+            self.clean_cache.add(hash);
         }
         found
     }
@@ -233,7 +233,7 @@ impl Scanner {
         };
         let rule = self.rules.iter().zip(modes.iter()).position(is_end_user_rule)?;
         (!self.rules[rule].is_allowed(text))
-            .then(|| RuleMatch { rule: u16::try_from(rule).unwrap_or(u16::MAX), at: 0..text.len() })
+            .then(|| RuleMatch { rule: u16::try_from(rule).unwrap_or(u16::MAX), range: 0..text.len() })
     }
 
     /// Resumes scanning `text`, and stops at the first position where a match depends on further input.
@@ -251,16 +251,16 @@ impl Scanner {
     ) {
         let bytes = text.as_bytes();
         let mut ends = Vec::new();
-        let mut at = progress.at;
+        let mut at = progress.offset;
         // Skip rules that need a character class that the complete text lacks. A partial text could still gain any
         // class.
         let classes = if is_whole && at == 0 { CharClasses::from_text(bytes) } else { CharClasses::ALL };
         let looking = self.active_masks(modes, classes);
         if looking.iter().all(|&bits| bits == 0) {
-            progress.at = bytes.len();
+            progress.offset = bytes.len();
             return;
         }
-        let is_anywhere = self.groups.iter().zip(&looking).any(|(group, &looking)| group.anywhere & looking != 0);
+        let is_anywhere = self.prefilters.iter().zip(&looking).any(|(group, &looking)| group.anywhere & looking != 0);
         let mut continues_word = text[..at].chars().next_back().is_some_and(is_word_char);
         while let Some(&byte) = bytes.get(at) {
             if continues_word && !is_anywhere && byte.is_ascii_alphanumeric() {
@@ -277,16 +277,16 @@ impl Scanner {
             // Digits after a decimal point continue the preceding number.
             let is_fraction = byte.is_ascii_digit() && matches!(bytes[..at], [.., b'0'..=b'9', b'.']);
             let in_word = continues_word && is_word || is_fraction;
-            for (number, (group, &looking)) in self.groups.iter().zip(&looking).enumerate() {
+            for (number, (group, &looking)) in self.prefilters.iter().zip(&looking).enumerate() {
                 let mut enabled =
                     group.candidates(&bytes[at..], if in_word { looking & group.anywhere } else { looking });
                 while enabled != 0 {
                     let rule = number * GROUP_SIZE + enabled.trailing_zeros() as usize;
                     enabled &= enabled - 1;
                     if self.match_rule(rule, (text, at, member), is_whole, &mut ends, (progress, found))
-                        == MatchStatus::Open
+                        == MatchStatus::NeedsMoreInput
                     {
-                        progress.at = at;
+                        progress.offset = at;
                         return;
                     }
                 }
@@ -294,13 +294,14 @@ impl Scanner {
             continues_word = is_word;
             at += width;
         }
-        progress.at = at;
+        progress.offset = at;
     }
 
     /// Returns a bit mask for each group, with the enabled rules that can match a text containing `classes`.
     fn active_masks(&self, modes: &Modes, classes: CharClasses) -> Vec<u64> {
         let is_active = |(mode, compiled): (&Mode, &CompiledRule)| {
-            *mode != Mode::Disabled && compiled.pattern.as_ref().is_some_and(|pattern| classes.contains(pattern.needs))
+            *mode != Mode::Disabled
+                && compiled.pattern.as_ref().is_some_and(|pattern| classes.contains(pattern.required_classes))
         };
         let bits = |(modes, rules): (&[Mode], &[CompiledRule])| {
             modes.iter().zip(rules).enumerate().map(|(bit, entry)| u64::from(is_active(entry)) << bit).sum::<u64>()
@@ -320,21 +321,21 @@ impl Scanner {
         let compiled = &self.rules[rule];
         let rule = u16::try_from(rule).unwrap_or(u16::MAX);
         let Some(pattern) = &compiled.pattern else { return MatchStatus::Done };
-        if progress.ends.iter().any(|&(other, end)| other == rule && end > at) {
+        if progress.match_ends.iter().any(|&(other, end)| other == rule && end > at) {
             return MatchStatus::Done;
         }
         ends.clear();
         let look = pattern.match_prefix(&text.as_bytes()[at..], ends);
         // A match at the very end of the text could be part of a longer word.
-        let is_open = look == MatchStatus::Open || ends.last().is_some_and(|&end| at + end == text.len());
+        let is_open = look == MatchStatus::NeedsMoreInput || ends.last().is_some_and(|&end| at + end == text.len());
         if is_open && !is_whole {
-            return MatchStatus::Open;
+            return MatchStatus::NeedsMoreInput;
         }
         let table = &mut progress.table;
         if let Some(&end) = ends.iter().rev().find(|&&end| compiled.is_match(text, at..at + end, member, table)) {
-            progress.ends.retain(|&(other, _)| other != rule);
-            progress.ends.push((rule, at + end));
-            found.push(RuleMatch { rule, at: at..at + end });
+            progress.match_ends.retain(|&(other, _)| other != rule);
+            progress.match_ends.push((rule, at + end));
+            found.push(RuleMatch { rule, range: at..at + end });
         }
         MatchStatus::Done
     }
@@ -344,14 +345,18 @@ impl CompiledRule {
     fn new(name: &str, rule: &Rule, scope: Option<RuleScope>) -> Result<Self, BadRule> {
         let known: Option<&'static BuiltInRule> = builtin::find(name);
         let pattern = match (&rule.finds, known) {
-            (Detector::BuiltIn, Some(known)) if known.longest > 0 => {
-                Some(Pattern::built_in(known.pattern, known.longest, known.is_number()))
+            (Detector::BuiltIn, Some(known)) if known.max_match_len > 0 => {
+                Some(Pattern::built_in(known.pattern, known.max_match_len, known.is_number()))
             }
             (Detector::Pattern { pattern, longest }, _) => Some(Pattern::from_regex(pattern, *longest)),
             (Detector::Words { words }, _) => Some(Pattern::from_words(words.iter().map(String::as_str))),
             _ => None,
         };
-        let near = rule.near.iter().map(String::as_str).chain(known.into_iter().flat_map(|known| known.near).copied());
+        let near = rule
+            .near
+            .iter()
+            .map(String::as_str)
+            .chain(known.into_iter().flat_map(|known| known.context_words).copied());
         let near: Vec<String> = near.flat_map(case_variants).collect();
         let near = (!near.is_empty()).then(|| AhoCorasick::builder().ascii_case_insensitive(true).build(near));
         let near = near.transpose().map_err(|_| BadRule::new(name, "the rule has too many context words"))?;
@@ -360,14 +365,14 @@ impl CompiledRule {
             class: known.map_or(DataClass::Personal, |known| known.class),
             pattern: pattern.transpose().map_err(|problem| BadRule::new(name, problem))?,
             check: known.map_or(|_| true, |known| known.check),
-            near,
+            context_words: near,
             allow: rule
                 .allow
                 .iter()
                 .chain(scope.as_ref().and_then(|scope| rule.allow_for.get(scope)).into_iter().flatten())
                 .map(|text| AllowPattern::parse(&text.to_lowercase()))
                 .collect(),
-            of: scope,
+            exception_scope: scope,
             rule: rule.clone(),
         })
     }
@@ -375,7 +380,7 @@ impl CompiledRule {
     fn is_match(&self, text: &str, at: Range<usize>, member: &str, table: &mut Option<HeaderTracker>) -> bool {
         let matched = &text[at.clone()];
         let ends_in_word = matched.chars().next_back().is_some_and(is_word_char);
-        let ends_word = self.pattern.as_ref().is_some_and(|pattern| pattern.bounds[1]);
+        let ends_word = self.pattern.as_ref().is_some_and(|pattern| pattern.word_boundaries[1]);
         if ends_word && ends_in_word && text[at.end..].chars().next().is_some_and(is_word_char) {
             return false;
         }
@@ -387,7 +392,7 @@ impl CompiledRule {
 
     /// Returns whether a column header contains one of the rule's context words.
     fn has_header_context(&self, head: &str) -> bool {
-        self.near.as_ref().is_some_and(|near| has_word(head, near))
+        self.context_words.as_ref().is_some_and(|near| has_word(head, near))
     }
 
     fn is_allowed(&self, matched: &str) -> bool {
@@ -396,14 +401,14 @@ impl CompiledRule {
         }
         let matched = matched.to_lowercase();
         self.allow.iter().any(|allowed| match allowed {
-            AllowPattern::Whole(text) => matched == *text,
-            AllowPattern::Begin(text) => matched.starts_with(text),
-            AllowPattern::End(text) => matched.ends_with(text),
+            AllowPattern::Exact(text) => matched == *text,
+            AllowPattern::Prefix(text) => matched.starts_with(text),
+            AllowPattern::Suffix(text) => matched.ends_with(text),
         })
     }
 
     fn has_context_word(&self, before: &str, member: &str) -> bool {
-        let Some(near) = &self.near else { return true };
+        let Some(near) = &self.context_words else { return true };
         let before = &before[before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..];
         has_word(before, near) || has_word(member, near)
     }
@@ -459,9 +464,9 @@ fn is_placeholder(before: &str, after: &str) -> bool {
 impl AllowPattern {
     fn parse(text: &str) -> Self {
         match (text.strip_prefix('*'), text.strip_suffix('*')) {
-            (Some(end), _) => Self::End(end.to_owned()),
-            (None, Some(begin)) => Self::Begin(begin.to_owned()),
-            (None, None) => Self::Whole(text.to_owned()),
+            (Some(end), _) => Self::Suffix(end.to_owned()),
+            (None, Some(begin)) => Self::Prefix(begin.to_owned()),
+            (None, None) => Self::Exact(text.to_owned()),
         }
     }
 }
@@ -488,7 +493,7 @@ mod tests {
 
     fn found(scanner: &Scanner, text: &str, member: &str) -> Vec<String> {
         let modes = scanner.modes(RuleSubject::default(), Direction::Request);
-        let shown = |found: RuleMatch| format!("{}:{}", scanner.name(found.rule), &text[found.at]);
+        let shown = |found: RuleMatch| format!("{}:{}", scanner.name(found.rule), &text[found.range]);
         scanner.find(&modes, text, member).into_iter().map(shown).collect()
     }
 
@@ -531,7 +536,8 @@ mod tests {
     fn a_text_without_a_rules_prerequisite_is_not_searched_for_that_rule() {
         let scanner =
             scanner(&[("email", Rule::default()), ("ticket", pattern("[A-Z]{2,4}-[0-9]{3}")), ("x", pattern("x@?y"))]);
-        let needs: Vec<CharClasses> = scanner.rules.iter().map(|rule| rule.pattern.as_ref().unwrap().needs).collect();
+        let needs: Vec<CharClasses> =
+            scanner.rules.iter().map(|rule| rule.pattern.as_ref().unwrap().required_classes).collect();
         assert_eq!(needs, [CharClasses::from_text(b"@"), CharClasses::from_text(b"-1"), CharClasses::from_text(b"")]);
         assert_eq!(found(&scanner, "AB-123 xy", ""), ["ticket:AB-123", "x:xy"]);
     }

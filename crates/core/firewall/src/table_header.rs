@@ -13,10 +13,10 @@ const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeaderTracker {
     /// The start offset of the current line. `line_end` is the line's end offset, once it has been computed.
-    next: usize,
-    end: Option<usize>,
+    line_start: usize,
+    line_end: Option<usize>,
     /// The byte ranges of the header cells, which are delimited by `separator`.
-    head: Vec<Range<usize>>,
+    header_cells: Vec<Range<usize>>,
     separator: char,
     /// The offset up to which the current line has been read, and the column index at that offset.
     column: (usize, usize),
@@ -29,19 +29,19 @@ impl HeaderTracker {
     /// Returns the header of the column that contains offset `at`. Offsets must be passed in ascending order.
     pub(crate) fn header_at<'a>(&mut self, text: &'a str, at: usize) -> &'a str {
         loop {
-            let next = self.next;
+            let next = self.line_start;
             let line_end = || text[next..].find('\n').map_or(text.len(), |length| next + length);
-            let end = *self.end.get_or_insert_with(line_end);
+            let end = *self.line_end.get_or_insert_with(line_end);
             if end >= at {
                 break;
             }
             self.process_line(text, next..end);
-            (self.next, self.end) = (end + 1, None);
-            (self.column, self.is_quoted, self.is_row) = ((self.next, 0), false, None);
+            (self.line_start, self.line_end) = (end + 1, None);
+            (self.column, self.is_quoted, self.is_row) = ((self.line_start, 0), false, None);
         }
         let separator = self.separator;
-        let is_row = || text[self.next..].lines().next().is_some_and(|line| line.contains(separator));
-        if self.head.is_empty() || !*self.is_row.get_or_insert_with(is_row) {
+        let is_row = || text[self.line_start..].lines().next().is_some_and(|line| line.contains(separator));
+        if self.header_cells.is_empty() || !*self.is_row.get_or_insert_with(is_row) {
             return "";
         }
         let (from, mut column) = self.column;
@@ -50,17 +50,17 @@ impl HeaderTracker {
             column += usize::from(sign == self.separator && !self.is_quoted);
         }
         self.column = (at.max(from), column);
-        let cell = self.head.get(column).cloned().unwrap_or_default();
+        let cell = self.header_cells.get(column).cloned().unwrap_or_default();
         &text[cell.start..text.floor_char_boundary(cell.end.min(cell.start + CELL_MAX))]
     }
 
     /// Processes a completed line, which continues, starts or ends a table.
     fn process_line(&mut self, text: &str, at: Range<usize>) {
         let line = &text[at.clone()];
-        if !self.head.is_empty() && line.contains(self.separator) {
+        if !self.header_cells.is_empty() && line.contains(self.separator) {
             return;
         }
-        self.head.clear();
+        self.header_cells.clear();
         let Some(separator) = SEPARATORS.into_iter().find(|separator| line.contains(*separator)) else { return };
         self.separator = separator;
         let mut from = at.start;
@@ -68,11 +68,11 @@ impl HeaderTracker {
         for (place, sign) in line.char_indices() {
             is_quoted ^= sign == '"';
             if sign == separator && !is_quoted {
-                self.head.push(from..at.start + place);
+                self.header_cells.push(from..at.start + place);
                 from = at.start + place + sign.len_utf8();
             }
         }
-        self.head.push(from..at.end);
+        self.header_cells.push(from..at.end);
     }
 }
 

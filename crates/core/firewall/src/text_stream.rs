@@ -25,20 +25,27 @@ pub struct TextStream {
     /// All held-back text, preceded by some already emitted text that is kept to search for context words.
     text: String,
     /// The offset in `text` at which the held-back text starts.
-    waits: usize,
+    pending_start: usize,
     progress: Progress,
-    found: Vec<RuleMatch>,
+    matches: Vec<RuleMatch>,
 }
 
 impl TextStream {
     /// Creates a scanner for a new text.
     pub fn new(scanner: Arc<Scanner>, modes: Modes) -> Self {
-        Self { scanner, modes, text: String::new(), waits: 0, progress: Progress::default(), found: Vec::new() }
+        Self {
+            scanner,
+            modes,
+            text: String::new(),
+            pending_start: 0,
+            progress: Progress::default(),
+            matches: Vec::new(),
+        }
     }
 
     /// Returns the number of bytes that are held back.
     pub fn buffered_bytes(&self) -> usize {
-        self.text.len() - self.waits
+        self.text.len() - self.pending_start
     }
 
     /// Processes the next chunk, and emits the text that is now decided.
@@ -51,17 +58,17 @@ impl TextStream {
     pub fn finish(&mut self, member: &str, out: &mut dyn FnMut(ScanEvent<'_>)) {
         self.advance(member, true, out);
         self.text.clear();
-        (self.waits, self.progress) = (0, Progress::default());
+        (self.pending_start, self.progress) = (0, Progress::default());
     }
 
     fn advance(&mut self, member: &str, is_whole: bool, out: &mut dyn FnMut(ScanEvent<'_>)) {
-        let Self { scanner, modes, text, waits, progress, found } = self;
+        let Self { scanner, modes, text, pending_start: waits, progress, matches: found } = self;
         let known = found.len();
         scanner.scan(modes, text, member, is_whole, progress, found);
         found[known..].iter().for_each(|found| out(ScanEvent::Found(found.rule)));
-        let mut until = progress.at;
+        let mut until = progress.offset;
         for (at, rule) in merge_overlaps(found, modes) {
-            if at.end > progress.at {
+            if at.end > progress.offset {
                 // Another match could still start inside this match.
                 until = at.start;
                 break;
@@ -76,18 +83,18 @@ impl TextStream {
             out(ScanEvent::Text(&text[*waits..until]));
             *waits = until;
         }
-        found.retain(|found| found.at.start >= *waits);
+        found.retain(|found| found.range.start >= *waits);
         self.trim_buffer();
     }
 
     /// Drops emitted text that is no longer needed as context.
     fn trim_buffer(&mut self) {
-        let gone = self.text.floor_char_boundary(self.waits.saturating_sub(CONTEXT_BYTES + 4));
+        let gone = self.text.floor_char_boundary(self.pending_start.saturating_sub(CONTEXT_BYTES + 4));
         if gone > 4 * CONTEXT_BYTES {
             self.text.drain(..gone);
-            self.waits -= gone;
+            self.pending_start -= gone;
             self.progress.shift(gone);
-            self.found.iter_mut().for_each(|found| found.at = found.at.start - gone..found.at.end - gone);
+            self.matches.iter_mut().for_each(|found| found.range = found.range.start - gone..found.range.end - gone);
         }
     }
 }
@@ -95,20 +102,20 @@ impl TextStream {
 /// Merges overlapping matches. Each merged range gets the rule with the strictest mode, and ties go to the longest
 /// match.
 pub fn merge_overlaps(found: &[RuleMatch], modes: &Modes) -> Vec<(Range<usize>, u16)> {
-    let strength = |found: &RuleMatch| (modes[usize::from(found.rule)], found.at.len());
+    let strength = |found: &RuleMatch| (modes[usize::from(found.rule)], found.range.len());
     let mut all: Vec<(Range<usize>, u16)> = Vec::new();
     let mut strongest = (Mode::Disabled, 0);
     // The matches are sorted by start offset.
     for found in found {
         match all.last_mut() {
-            Some((at, rule)) if found.at.start < at.end => {
-                at.end = at.end.max(found.at.end);
+            Some((at, rule)) if found.range.start < at.end => {
+                at.end = at.end.max(found.range.end);
                 if strength(found) > strongest {
                     (*rule, strongest) = (found.rule, strength(found));
                 }
             }
             _ => {
-                all.push((found.at.clone(), found.rule));
+                all.push((found.range.clone(), found.rule));
                 strongest = strength(found);
             }
         }
@@ -142,7 +149,7 @@ mod tests {
     });
 
     fn modes() -> Modes {
-        SCANNER.modes(RuleSubject::default(), Direction::Answer)
+        SCANNER.modes(RuleSubject::default(), Direction::Response)
     }
 
     /// Streams `pieces`, and returns the output with adjacent plain texts merged, and the number of matches per rule.
@@ -209,7 +216,7 @@ mod tests {
         let rule = || Rule { modes: [(RuleScope::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let rules = crate::builtin::names().map(|name| (name.to_owned(), rule())).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
-        let modes = scanner.modes(RuleSubject::default(), Direction::Answer);
+        let modes = scanner.modes(RuleSubject::default(), Direction::Response);
         let shown = |pieces: &[&str]| {
             let mut stream = TextStream::new(scanner.clone(), modes.clone());
             let mut out = String::new();

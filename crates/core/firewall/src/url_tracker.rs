@@ -6,8 +6,8 @@ pub(crate) struct UrlTracker {
     /// The relevant suffix of the current word.
     word: String,
     /// The closing quote or bracket that would end a URL starting here. If this is `None`, whitespace ends the URL.
-    end: Option<char>,
-    is_in: bool,
+    terminator: Option<char>,
+    is_inside: bool,
     /// The URL so far, including its placeholders.
     text: String,
 }
@@ -21,7 +21,7 @@ impl UrlTracker {
     pub(crate) fn advance(&mut self, text: &str) {
         for letter in text.chars() {
             let is_mark = matches!(letter, '"' | '\'' | '<' | '>');
-            let is_over = match (self.is_in, self.end) {
+            let is_over = match (self.is_inside, self.terminator) {
                 (true, Some(end)) => letter == end || letter == '\n',
                 (true, None) => letter.is_whitespace() || matches!(letter, '"' | '<' | '>'),
                 (false, _) => letter.is_whitespace() || is_mark,
@@ -30,21 +30,21 @@ impl UrlTracker {
                 self.push_char(letter);
                 continue;
             }
-            self.end = match letter {
+            self.terminator = match letter {
                 '"' | '\'' => Some(letter),
                 '<' => Some('>'),
                 // Browsers ignore whitespace at the start of an attribute value.
-                _ if !self.is_in && self.word.is_empty() => self.end,
+                _ if !self.is_inside && self.word.is_empty() => self.terminator,
                 _ => None,
             };
-            self.is_in = false;
+            self.is_inside = false;
             self.word.clear();
             self.text.clear();
         }
     }
 
     fn push_char(&mut self, letter: char) {
-        if self.is_in {
+        if self.is_inside {
             if self.text.len() < URL_MAX {
                 self.text.push(letter);
             }
@@ -55,8 +55,8 @@ impl UrlTracker {
             self.word.drain(..half);
         }
         self.word.push(letter);
-        self.is_in = is_url_start(&self.word);
-        if self.is_in {
+        self.is_inside = is_url_start(&self.word);
+        if self.is_inside {
             let is_of_it = |letter: char| letter.is_alphanumeric() || "+-./:?#@%&=_~".contains(letter);
             let begin = self.word.trim_end_matches(is_of_it).len();
             self.text.push_str(&self.word[begin..]);
@@ -66,7 +66,7 @@ impl UrlTracker {
     /// Appends a placeholder to the current URL, and returns the URL including the placeholder. Returns `None` outside
     /// a URL or if the URL is too long.
     pub(crate) fn push_placeholder(&mut self, placeholder: &str) -> Option<&str> {
-        if !self.is_in || self.text.len() >= URL_MAX {
+        if !self.is_inside || self.text.len() >= URL_MAX {
             return None;
         }
         self.text.push_str(placeholder);
@@ -76,7 +76,7 @@ impl UrlTracker {
     /// Returns whether the position is in the host of a URL, where the next text determines which server is contacted.
     pub(crate) fn is_in_host(&self) -> bool {
         let host = self.text.split_once("//").map_or(&*self.text, |(_, host)| host);
-        self.is_in && !host.contains(ends_host)
+        self.is_inside && !host.contains(ends_host)
     }
 
     /// Returns the URL so far.
@@ -86,7 +86,7 @@ impl UrlTracker {
 
     /// Returns whether the position is inside a URL.
     pub(crate) fn is_in_url(&self) -> bool {
-        self.is_in
+        self.is_inside
     }
 }
 

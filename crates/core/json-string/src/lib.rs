@@ -61,7 +61,7 @@ fn escaped_mask(backslashes: u64, is_first_escaped: &mut bool) -> u64 {
 
 /// Decodes the text between the quotes of a JSON string. Returns `None` if an escape is invalid or is an unpaired
 /// surrogate.
-pub fn read(written: &str) -> Option<String> {
+pub fn decode(written: &str) -> Option<String> {
     let bytes = written.as_bytes();
     let mut text = String::with_capacity(written.len());
     let mut from = 0;
@@ -169,7 +169,7 @@ mod tests {
         let found = find_end(inside.as_bytes());
         assert_eq!(found, raw.map(|raw| raw.get().len() - 2), "{inside:?}");
         if let Some(end) = found {
-            assert_eq!(read(&inside[..end]), serde_json::from_str(&text[..end + 2]).ok(), "{inside:?}");
+            assert_eq!(decode(&inside[..end]), serde_json::from_str(&text[..end + 2]).ok(), "{inside:?}");
         }
     }
 

@@ -95,7 +95,7 @@ impl Rig {
             self.talk();
         }
         match self.holder.admit(black_box(self.now), black_box(request)) {
-            Decision::Go(ticket) => self.holder.settle(ticket, ledger::model::Spend::tokens(500)),
+            Decision::Admit(ticket) => self.holder.settle(ticket, ledger::model::Spend::tokens(500)),
             // In the rare case that the slice is exhausted, get a new slice from the leader.
             Decision::Wait(_) => self.talk(),
             other => panic!("not admitted: {other:?}"),

@@ -108,15 +108,15 @@ impl Rig {
         let lease_requests = Vec::new();
         let slices = Vec::new();
         let contact = NodeMessage {
-            who: self.who,
+            lease_id: self.who,
             number,
-            sent,
+            sent_at: sent,
             windows: WINDOWS,
             report,
             queued,
             lease_requests,
-            slices,
-            recalled: 0,
+            slice_requests: slices,
+            last_recall: 0,
             deferrable: false,
         };
         let mut plan = self.policy.plan(self.now, Stamp(self.now.0), &self.state, vec![contact]);

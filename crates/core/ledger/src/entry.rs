@@ -463,9 +463,9 @@ pub struct ReservationEnd {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ApplyResult {
     /// The position of the entry in the log.
-    pub at: LogPos,
+    pub position: LogPos,
     /// Whether the entry was ignored because its proposer's term had ended.
-    pub void: bool,
+    pub is_void: bool,
     /// The outcome of each operation, in order.
     pub outcomes: Vec<Outcome>,
     /// The events that components outside the ledger need to handle.
@@ -488,7 +488,7 @@ pub enum Effect {
         /// The usage in the window.
         used: u64,
         /// The quota's limit.
-        most: u64,
+        limit: u64,
     },
 }
 
@@ -564,7 +564,7 @@ pub struct Hold {
     /// The units that the node adds to its counters when it starts the request.
     pub amounts: Amounts,
     /// Whether the reservation holds tenant limits, in which case the node must report its end.
-    pub tenants: bool,
+    pub holds_tenant_limits: bool,
     /// The lowest remaining amount among the token quotas.
     pub quota_left: Option<u64>,
     /// The lowest remaining amount among the budgets, in nano-USD.
@@ -574,7 +574,7 @@ pub struct Hold {
     /// The slot of ledger time in which the reservation was made. Refunds are calculated from this slot.
     pub slot: u64,
     /// The quotas that the reservation counts toward.
-    pub counted: CountedQuotas,
+    pub counted_quotas: CountedQuotas,
     /// The reserved amounts, if the reservation is a slice of all of a caller's limits.
     pub slice: Option<CallerAmounts>,
     /// The replica that the request was placed on, if any. The node must report the end of a placed request.

@@ -151,7 +151,7 @@ impl BucketLimit {
 
     /// Returns whether a request is larger than the burst and can still be admitted from a full bucket (rules t and u).
     pub(crate) fn admits_above_burst(&self, units: u64, rules: crate::rules::Rules) -> bool {
-        rules.large_requests_go && units > self.burst && (!rules.request_size_is_capped || units <= self.request_max())
+        rules.admits_above_burst && units > self.burst && (!rules.request_size_is_capped || units <= self.request_max())
     }
 }
 

@@ -88,7 +88,7 @@ impl LedgerClock {
 
     /// Restores the state saved by an earlier process during this machine boot, so that the restart looks like a pause.
     pub fn restore(&mut self, known: ClockSnapshot) {
-        if self.rules.stamps_go_on {
+        if self.rules.stamps_continue_from_log {
             (self.term, self.offset) = (known.term, i128::from(known.offset_us));
         }
     }
@@ -115,7 +115,7 @@ impl LedgerClock {
     /// not adjust the clock.
     pub fn start_term(&mut self, term: u64, last: Stamp, now: BootTime) {
         self.term = self.term.max(term);
-        if self.rules.stamps_go_on {
+        if self.rules.stamps_continue_from_log {
             self.offset = self.offset.max(i128::from(last.0) - i128::from(discount_drift(now)));
         }
     }

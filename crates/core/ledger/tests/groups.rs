@@ -100,7 +100,7 @@ impl Group {
         };
         let node = &mut self.nodes[self.asked % NODES];
         match node.holder.admit(BootTime(self.now_us), &request) {
-            Decision::Go(ticket) => {
+            Decision::Admit(ticket) => {
                 self.at_once += 1;
                 node.holder.settle(ticket, request.spend);
             }
@@ -113,7 +113,7 @@ impl Group {
         self.now_us += TICK_US;
         let now = BootTime(self.now_us);
         for reply in self.round.take_if(|(ends_us, _)| *ends_us <= now.0).into_iter().flat_map(|(_, replies)| replies) {
-            let node = &mut self.nodes[reply.who.node.0 as usize];
+            let node = &mut self.nodes[reply.lease_id.node.0 as usize];
             for (id, outcome) in node.holder.handle_reply(now, &reply) {
                 let WaitOutcome::Granted { ticket, .. } = outcome else { panic!("{outcome:?}") };
                 self.waits_us.extend(node.waiting.remove(&id).map(|since_us| now.0 - since_us));

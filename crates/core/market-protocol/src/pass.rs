@@ -46,12 +46,12 @@ pub enum PassError {
     Forged,
     /// The pass has expired.
     #[error("The marketplace pass has expired. Request a new pass from the marketplace.")]
-    Over,
+    Expired,
     /// The pass is for another supplier, or for a model that this supplier does not sell.
     #[error(
         "The marketplace pass was issued for a different endpoint, or for a model that this gateway does not sell."
     )]
-    Elsewhere,
+    WrongSupplier,
     /// The buyer's signature is missing or does not match the request.
     #[error("The request does not have a valid signature from the buyer.")]
     Unsigned,
@@ -65,7 +65,7 @@ pub struct Request<'a> {
     /// The ID of the request.
     pub id: &'a str,
     /// The SHA-256 hash of the request body, in hexadecimal.
-    pub body: &'a str,
+    pub body_hash: &'a str,
     /// The time of signing, in seconds since the Unix epoch.
     pub at_s: u64,
 }
@@ -85,8 +85,8 @@ impl Pass {
     pub fn verify(token: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, PassError> {
         let pass: Self = marketplace.verify_token("pass", token).map_err(|BadSignature| PassError::Forged)?;
         match () {
-            () if pass.until_s.saturating_add(CLOCK_SKEW_S) < now_s => Err(PassError::Over),
-            () if pass.endpoint != endpoint => Err(PassError::Elsewhere),
+            () if pass.until_s.saturating_add(CLOCK_SKEW_S) < now_s => Err(PassError::Expired),
+            () if pass.endpoint != endpoint => Err(PassError::WrongSupplier),
             () => Ok(pass),
         }
     }
@@ -115,7 +115,7 @@ impl Request<'_> {
     /// # Errors
     /// Returns an error if the signature is invalid.
     pub fn verify_signature(&self, buyer: &PublicKey, signature: &str) -> Result<(), BadSignature> {
-        buyer.verify("request", &[self.pass, self.id, self.body, &self.at_s.to_string()], signature)
+        buyer.verify("request", &[self.pass, self.id, self.body_hash, &self.at_s.to_string()], signature)
     }
 
     /// Signs the request with the buyer's key, and returns the [`HEADERS`] with their values. `token` is the pass as
@@ -128,7 +128,7 @@ impl Request<'_> {
 
     /// Signs the request with the buyer's key.
     pub fn sign(&self, buyer: &SigningKey) -> String {
-        buyer.sign("request", &[self.pass, self.id, self.body, &self.at_s.to_string()])
+        buyer.sign("request", &[self.pass, self.id, self.body_hash, &self.at_s.to_string()])
     }
 }
 
@@ -158,19 +158,19 @@ mod tests {
         let here = "https://gpu.example.org";
         assert_eq!(open(&sealed, &marketplace, here, NOW), Ok(pass.clone()));
         assert_eq!(open(&pass.sign(&buyer), &marketplace, here, NOW), Err(PassError::Forged));
-        assert_eq!(open(&sealed, &marketplace, here, NOW + LIFETIME_S + 61), Err(PassError::Over));
-        assert_eq!(open(&sealed, &marketplace, "https://other.example.org", NOW), Err(PassError::Elsewhere));
+        assert_eq!(open(&sealed, &marketplace, here, NOW + LIFETIME_S + 61), Err(PassError::Expired));
+        assert_eq!(open(&sealed, &marketplace, "https://other.example.org", NOW), Err(PassError::WrongSupplier));
         assert_eq!(
             (decode_unverified(&sealed), decode_unverified("a.b")),
             (Some(("p1".to_owned(), pass.until_s)), None)
         );
 
-        let request = Request { pass: "p1", id: "r1", body: "00ff", at_s: NOW };
+        let request = Request { pass: "p1", id: "r1", body_hash: "00ff", at_s: NOW };
         let signature = request.sign(&buyer);
         assert_eq!(pass.verify_request(&request, &signature, NOW + 5), Ok(()));
         for (other, now_s) in [
             (Request { id: "r2", ..request }, NOW),
-            (Request { body: "00fe", ..request }, NOW),
+            (Request { body_hash: "00fe", ..request }, NOW),
             (Request { at_s: NOW + 1, ..request }, NOW),
             (request, NOW + 61),
         ] {

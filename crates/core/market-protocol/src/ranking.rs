@@ -14,7 +14,7 @@ pub struct Offer {
     /// The throughput in tokens per second.
     pub tokens_per_sec: f64,
     /// Whether the offer is in the buyer's region.
-    pub is_near: bool,
+    pub is_in_region: bool,
 }
 
 impl Offer {
@@ -25,7 +25,7 @@ impl Offer {
             + 0.30 * clamp_unit(1.0 - self.first_byte_p99_ms / 5_000.0)
             + 0.15 * clamp_unit(self.availability)
             + 0.10 * clamp_unit(self.tokens_per_sec / 50_000.0)
-            + 0.05 * if self.is_near { 1.0 } else { 0.5 }
+            + 0.05 * if self.is_in_region { 1.0 } else { 0.5 }
     }
 
     /// Orders the better offer first. Ties are broken by lower price, then by region and then by higher throughput.
@@ -35,7 +35,7 @@ impl Offer {
         let by = |ours: f64, theirs: f64| ours.partial_cmp(&theirs).unwrap_or(Ordering::Equal);
         by(rounded(other), rounded(self))
             .then(by(self.usd_per_million, other.usd_per_million))
-            .then(other.is_near.cmp(&self.is_near))
+            .then(other.is_in_region.cmp(&self.is_in_region))
             .then(by(other.tokens_per_sec, self.tokens_per_sec))
     }
 }
@@ -50,7 +50,7 @@ mod tests {
             first_byte_p99_ms: 2_500.0,
             availability: 0.9,
             tokens_per_sec: 25_000.0,
-            is_near: false,
+            is_in_region: false,
         }
     }
 
@@ -74,7 +74,7 @@ mod tests {
             first_byte_p99_ms: 0.0,
             availability: 1.0,
             tokens_per_sec: 5e4,
-            is_near: true,
+            is_in_region: true,
         };
         let without = |change: fn(&mut Offer)| {
             let mut offer = all.clone();
@@ -87,16 +87,16 @@ mod tests {
             without(|offer| offer.first_byte_p99_ms = 5_000.0),
             without(|offer| offer.availability = 0.0),
             without(|offer| offer.tokens_per_sec = 0.0),
-            without(|offer| offer.is_near = false),
+            without(|offer| offer.is_in_region = false),
         ];
         assert_eq!(lost, [400.0, 300.0, 150.0, 100.0, 25.0]);
     }
 
     #[test]
     fn p3_rout_003_the_same_region_wins_a_tie() {
-        assert_eq!(first([&offer(), &Offer { is_near: true, ..offer() }]), 1);
+        assert_eq!(first([&offer(), &Offer { is_in_region: true, ..offer() }]), 1);
         // The scores are equal, because the slower first byte cancels the bonus for the region.
-        let near = Offer { is_near: true, first_byte_p99_ms: 2_500.0 + 0.025 / 0.30 * 5_000.0, ..offer() };
+        let near = Offer { is_in_region: true, first_byte_p99_ms: 2_500.0 + 0.025 / 0.30 * 5_000.0, ..offer() };
         assert_eq!(first([&offer(), &near]), 1);
     }
 

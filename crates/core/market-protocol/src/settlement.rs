@@ -12,7 +12,7 @@ pub enum Settlement {
     /// The supplier receives this amount, in nanodollars. The buyer also pays the commission.
     Paid(u64),
     /// The supplier receives this amount for an interrupted response, of which each side saw a different portion.
-    Cut(u64),
+    Interrupted(u64),
     /// The reports differ too much. Nothing is paid, and the mismatch is recorded for both sides.
     Frozen,
 }
@@ -34,7 +34,7 @@ pub fn settle(
     let cost = if price.total(lower) <= remaining_nano_usd { lower } else { price.cost_within(remaining_nano_usd) };
     match (is_within_tolerance, is_interrupted) {
         (true, _) => Settlement::Paid(cost),
-        (false, true) => Settlement::Cut(cost),
+        (false, true) => Settlement::Interrupted(cost),
         (false, false) => Settlement::Frozen,
     }
 }
@@ -86,8 +86,8 @@ mod tests {
     fn an_interrupted_response_is_paid_at_the_lower_count_despite_any_difference() {
         let settled = |buyer, supplier| settle(PRICE, [tokens(buyer), tokens(supplier)], true, u64::MAX);
         assert_eq!(settled(990, 1_000), Settlement::Paid(990_000));
-        assert_eq!(settled(500, 1_000), Settlement::Cut(500_000));
-        assert_eq!(settled(1_000, 500), Settlement::Cut(500_000));
+        assert_eq!(settled(500, 1_000), Settlement::Interrupted(500_000));
+        assert_eq!(settled(1_000, 500), Settlement::Interrupted(500_000));
     }
 
     #[test]

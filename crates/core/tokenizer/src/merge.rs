@@ -49,7 +49,7 @@ pub(crate) fn count_short(table: &Table, piece: &[u8]) -> usize {
 #[derive(Clone, Copy)]
 struct Part {
     /// The start offset of the previous part.
-    before: usize,
+    previous: usize,
     /// The end offset of this part.
     end: usize,
     /// The rank of the token that results from merging this part with the next part.
@@ -58,7 +58,7 @@ struct Part {
 
 pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
     let mut parts: Vec<Part> =
-        (0..piece.len()).map(|at| Part { before: at.saturating_sub(1), end: at + 1, rank: NO_RANK }).collect();
+        (0..piece.len()).map(|at| Part { previous: at.saturating_sub(1), end: at + 1, rank: NO_RANK }).collect();
     let mut lowest = BinaryHeap::with_capacity(piece.len());
     // Records the rank that results from merging a part with the next part.
     let note = |parts: &mut [Part], lowest: &mut BinaryHeap<Reverse<(u32, usize)>>, at: usize| {
@@ -80,12 +80,12 @@ pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
         parts[next].rank = NO_RANK;
         parts[at].end = end;
         if let Some(following) = parts.get_mut(end) {
-            following.before = at;
+            following.previous = at;
         }
         count -= 1;
         note(&mut parts, &mut lowest, at);
         if at > 0 {
-            let before = parts[at].before;
+            let before = parts[at].previous;
             note(&mut parts, &mut lowest, before);
         }
     }

@@ -12,7 +12,7 @@ pub(crate) struct Table {
     /// The ranks of two-byte tokens, indexed by their bytes. Merging a piece always starts with these lookups.
     pairs: Box<[u32]>,
     /// The length of the longest token.
-    longest: usize,
+    max_token_len: usize,
     /// The offset of each token, indexed by rank. The index is built on first use.
     starts: OnceLock<Box<[u32]>>,
 }
@@ -25,7 +25,7 @@ struct Slot {
     /// The upper half of the token's hash.
     tag: u32,
     /// The offset of the token, or 0 for an empty slot. No token is at offset 0, because a length byte comes first.
-    at: u32,
+    offset: u32,
     rank: u32,
 }
 
@@ -44,19 +44,19 @@ impl Table {
         let count = starts().count();
         let slots = vec![Slot::default(); (count * 2).next_power_of_two()].into();
         let mut table =
-            Self { tokens, slots, pairs: vec![NO_RANK; 1 << 16].into(), longest: 0, starts: OnceLock::new() };
+            Self { tokens, slots, pairs: vec![NO_RANK; 1 << 16].into(), max_token_len: 0, starts: OnceLock::new() };
         for (rank, range) in (0..).zip(starts()) {
-            table.longest = table.longest.max(range.len());
+            table.max_token_len = table.max_token_len.max(range.len());
             if let &[first, second] = &tokens[range.clone()] {
                 table.pairs[pair_index(first, second)] = rank;
             }
             let hash = hash(&tokens[range.clone()]);
             let mut place = table.slot_index(hash);
-            while table.slots[place].at != 0 {
+            while table.slots[place].offset != 0 {
                 place = (place + 1) & (table.slots.len() - 1);
             }
             let at = u32::try_from(range.start).expect("a vocabulary has a few megabytes");
-            table.slots[place] = Slot { tag: tag(hash), at, rank };
+            table.slots[place] = Slot { tag: tag(hash), offset: at, rank };
         }
         table
     }
@@ -66,17 +66,17 @@ impl Table {
         if let &[first, second] = bytes {
             return self.pairs[pair_index(first, second)];
         }
-        if bytes.len() > self.longest {
+        if bytes.len() > self.max_token_len {
             return NO_RANK;
         }
         let hash = hash(bytes);
         let mut place = self.slot_index(hash);
         loop {
             let slot = self.slots[place];
-            if slot.at == 0 {
+            if slot.offset == 0 {
                 return NO_RANK;
             }
-            if slot.tag == tag(hash) && self.token(slot.at) == bytes {
+            if slot.tag == tag(hash) && self.token(slot.offset) == bytes {
                 return slot.rank;
             }
             place = (place + 1) & (self.slots.len() - 1);
@@ -87,7 +87,7 @@ impl Table {
     pub(crate) fn bytes(&self, rank: u32) -> Option<&'static [u8]> {
         let starts = self.starts.get_or_init(|| {
             let mut starts: Vec<(u32, u32)> =
-                self.slots.iter().filter(|slot| slot.at != 0).map(|slot| (slot.rank, slot.at)).collect();
+                self.slots.iter().filter(|slot| slot.offset != 0).map(|slot| (slot.rank, slot.offset)).collect();
             starts.sort_unstable();
             starts.into_iter().map(|(_, at)| at).collect()
         });

@@ -30,8 +30,8 @@ fn find_problems(loaded: &LoadedConfig) -> (Vec<Fault>, Vec<Fault>) {
         Ok(endings) => endings,
         Err(problem) => return (vec![fault(problem)], Vec::new()),
     };
-    let near = endings.into_iter().filter(|ending| ending.expiry_status() != ExpiryStatus::Far);
-    let (past, soon): (Vec<_>, Vec<_>) = near.partition(|ending| ending.expiry_status() == ExpiryStatus::Past);
+    let near = endings.into_iter().filter(|ending| ending.expiry_status() != ExpiryStatus::Valid);
+    let (past, soon): (Vec<_>, Vec<_>) = near.partition(|ending| ending.expiry_status() == ExpiryStatus::Expired);
     let faults = |endings: Vec<CertExpiry>| {
         endings.iter().map(|ending| fault(Problem::new(ending.key, ending.to_string()))).collect()
     };

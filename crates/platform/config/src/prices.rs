@@ -190,7 +190,7 @@ impl Price {
     pub fn covers(&self, kind: &EndpointKind) -> bool {
         let has_voice = self.media_input(Modality::Audio).is_some() && self.media_output(Modality::Audio).is_some();
         match kind.unit {
-            _ if self.free || kind.gives == OutputKind::Lookup => true,
+            _ if self.free || kind.output == OutputKind::Lookup => true,
             _ if *kind == REALTIME => has_voice,
             Unit::Page => self.has_unit_price(Unit::Page),
             unit => self.has_unit_price(unit) || self.has_token_price(),

@@ -24,9 +24,9 @@ const HOST_KEYS: [&str; 2] = ["addr", "node"];
 /// The servers that a Redis URL specifies.
 pub struct RedisServers {
     /// The listed servers, which all use the same password.
-    pub known: Vec<ConnectionInfo>,
+    pub servers: Vec<ConnectionInfo>,
     /// Whether the URL identifies the servers as a cluster. A single server can also be part of a cluster.
-    pub are_cluster: bool,
+    pub is_cluster: bool,
     /// The TLS files, if TLS is enabled.
     pub tls: Option<TlsFiles>,
 }
@@ -35,8 +35,8 @@ pub struct RedisServers {
 /// redis-py: `ssl_ca_certs`, `ssl_certfile` and `ssl_keyfile`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    authority: Option<PathBuf>,
-    own: Option<(PathBuf, PathBuf)>,
+    ca_certificate: Option<PathBuf>,
+    client_identity: Option<(PathBuf, PathBuf)>,
 }
 
 impl TlsFiles {
@@ -54,7 +54,7 @@ impl TlsFiles {
             (None, None) => None,
             _ => return None,
         };
-        Some(Self { authority: path("ssl_ca_certs"), own: client_identity })
+        Some(Self { ca_certificate: path("ssl_ca_certs"), client_identity })
     }
 
     /// Reads the current content of the files, which can be renewed while the node is running.
@@ -65,10 +65,10 @@ impl TlsFiles {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", path.display())))
         };
-        let client_identity = self.own.as_ref().map(|(certificate, key)| {
+        let client_identity = self.client_identity.as_ref().map(|(certificate, key)| {
             io::Result::Ok(ClientTlsConfig { client_cert: read(certificate)?, client_key: read(key)? })
         });
-        let ca_certificate = self.authority.as_deref().map(read);
+        let ca_certificate = self.ca_certificate.as_deref().map(read);
         Ok(TlsCertificates { client_tls: client_identity.transpose()?, root_cert: ca_certificate.transpose()? })
     }
 }
@@ -104,7 +104,7 @@ impl RedisServers {
             }
         }
         let are_cluster = is_cluster || known.len() > 1;
-        Some(Self { known, are_cluster, tls })
+        Some(Self { servers: known, is_cluster: are_cluster, tls })
     }
 }
 
@@ -127,12 +127,12 @@ mod tests {
             ("redis://[::1]:1,[::2]:2", true, "::1:1 - 0, ::2:2 - 0"),
         ] {
             let servers = RedisServers::parse(address).unwrap();
-            let shown = servers.known.iter().map(|info| {
+            let shown = servers.servers.iter().map(|info| {
                 let settings = info.redis_settings();
                 format!("{} {} {}", info.addr(), settings.password().unwrap_or("-"), settings.db())
             });
             let shown: Vec<_> = shown.collect();
-            assert_eq!((servers.are_cluster, &*shown.join(", ")), (are_cluster, expected), "{address}");
+            assert_eq!((servers.is_cluster, &*shown.join(", ")), (are_cluster, expected), "{address}");
         }
         for wrong in [
             "h:6379",
@@ -153,9 +153,12 @@ mod tests {
         let servers =
             RedisServers::parse("rediss://:pw@h:1,i:2/0?ssl_ca_certs=/etc/ca.pem&ssl_certfile=c&ssl_keyfile=k");
         let servers = servers.unwrap();
-        let tls = TlsFiles { authority: Some("/etc/ca.pem".into()), own: Some(("c".into(), "k".into())) };
-        assert_eq!((servers.tls, servers.are_cluster), (Some(tls.clone()), true));
-        assert!(matches!(servers.known[1].addr(), redis::ConnectionAddr::TcpTls { host, port: 2, .. } if host == "i"));
+        let tls =
+            TlsFiles { ca_certificate: Some("/etc/ca.pem".into()), client_identity: Some(("c".into(), "k".into())) };
+        assert_eq!((servers.tls, servers.is_cluster), (Some(tls.clone()), true));
+        assert!(
+            matches!(servers.servers[1].addr(), redis::ConnectionAddr::TcpTls { host, port: 2, .. } if host == "i")
+        );
         assert!(tls.read().unwrap_err().to_string().starts_with("c: "));
         assert_eq!(RedisServers::parse("valkeys://h").unwrap().tls, Some(TlsFiles::default()));
         assert_eq!(RedisServers::parse("redis://h").unwrap().tls, None);

@@ -45,8 +45,8 @@ pub struct FailureStreak {
     pub failures: u64,
     /// The error of the latest run.
     pub error: String,
-    began: Duration,
-    logged: Duration,
+    started_at: Duration,
+    logged_at: Duration,
 }
 
 type Condition = Box<dyn Fn() -> bool + Send + Sync>;
@@ -65,7 +65,7 @@ struct Record {
     last_success_us: Option<u64>,
     failures: u64,
     panics: u64,
-    panicked: Option<Duration>,
+    panicked_at: Option<Duration>,
     /// Streaks are kept per instance, so that the success of one instance does not hide the failure of another.
     instances: BTreeMap<u64, Instance>,
     next_instance: u64,
@@ -74,7 +74,7 @@ struct Record {
 #[derive(Default)]
 struct Instance {
     streak: Option<FailureStreak>,
-    run_began: Option<Duration>,
+    run_started_at: Option<Duration>,
 }
 
 impl Registry {
@@ -102,10 +102,10 @@ impl Record {
     fn status(&self, name: &'static str) -> JobStatus {
         let now = clock::boot();
         let is_persistent = |streak: &&FailureStreak| {
-            streak.failures >= PERSISTENT_FAILURES && now.saturating_sub(streak.began) >= PERSISTENT_AFTER
+            streak.failures >= PERSISTENT_FAILURES && now.saturating_sub(streak.started_at) >= PERSISTENT_AFTER
         };
         let streaks = self.instances.values().filter_map(|instance| instance.streak.as_ref());
-        let run_started_at = self.instances.values().filter_map(|instance| instance.run_began).min();
+        let run_started_at = self.instances.values().filter_map(|instance| instance.run_started_at).min();
         JobStatus {
             name,
             is_leader_only: self.is_leader_only,
@@ -113,8 +113,8 @@ impl Record {
             last_success_us: self.last_success_us,
             failures: self.failures,
             panics: self.panics,
-            since_panic: self.panicked.map(|at| now.saturating_sub(at)),
-            failing: streaks.filter(is_persistent).min_by_key(|streak| streak.began).cloned(),
+            since_panic: self.panicked_at.map(|at| now.saturating_sub(at)),
+            failing: streaks.filter(is_persistent).min_by_key(|streak| streak.started_at).cloned(),
             running_for: run_started_at.map(|at| now.saturating_sub(at)),
         }
     }
@@ -175,13 +175,13 @@ impl Reporter {
         let now = clock::boot();
         let text = error.to_string();
         let to_log = self.with_instance(|instance| {
-            let first = FailureStreak { failures: 0, error: String::new(), began: now, logged: now };
+            let first = FailureStreak { failures: 0, error: String::new(), started_at: now, logged_at: now };
             let streak = instance.streak.get_or_insert(first);
             streak.failures += 1;
             streak.error = text;
-            let is_due = streak.failures == 1 || now.saturating_sub(streak.logged) >= LOG_INTERVAL;
+            let is_due = streak.failures == 1 || now.saturating_sub(streak.logged_at) >= LOG_INTERVAL;
             if is_due {
-                streak.logged = now;
+                streak.logged_at = now;
             }
             is_due.then_some(streak.failures)
         });
@@ -200,13 +200,13 @@ impl Reporter {
     }
 
     pub(crate) fn set_running(&self, is_running: bool) {
-        self.with_instance(|instance| instance.run_began = is_running.then(clock::boot));
+        self.with_instance(|instance| instance.run_started_at = is_running.then(clock::boot));
     }
 
     pub(crate) fn count_panic(&self) {
         let mut record = self.record.lock();
         record.panics += 1;
-        record.panicked = Some(clock::boot());
+        record.panicked_at = Some(clock::boot());
     }
 
     fn with_instance<T>(&self, change: impl FnOnce(&mut Instance) -> T) -> T {

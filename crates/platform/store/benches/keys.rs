@@ -57,7 +57,7 @@ fn options(database_url: String, snapshot: &Path) -> Options {
         redis_url: String::new(),
         snapshot: Some(snapshot.to_owned()),
         snapshot_refresh: Duration::from_secs(3_600),
-        believed: Duration::from_secs(3_600),
+        cache_ttl: Duration::from_secs(3_600),
         keys_in_memory: HOT,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),

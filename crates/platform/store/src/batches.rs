@@ -44,7 +44,7 @@ pub struct Page {
     /// Whether the oldest entries come first. Otherwise, the newest come first.
     pub is_ascending: bool,
     /// The maximum number of entries.
-    pub most: u64,
+    pub limit: u64,
 }
 
 impl Page {
@@ -52,7 +52,7 @@ impl Page {
     fn paginate(self, query: &str) -> Query {
         let (beyond, order, first) = if self.is_ascending { (">", "ASC", [0; 16]) } else { ("<", "DESC", [255; 16]) };
         let text = format!("{query} id {beyond} $1 ORDER BY id {order} LIMIT $2");
-        dynamic_sql(text).bind(self.after.unwrap_or(first)).bind(self.most)
+        dynamic_sql(text).bind(self.after.unwrap_or(first)).bind(self.limit)
     }
 }
 
@@ -89,14 +89,14 @@ impl BatchStore {
         self.with_database(move |database| async move { database.fetch_all(query).await?.iter().map(read).collect() })
     }
 
-    fn run(&self, query: Query) -> DbFuture<'_, u64> {
+    fn execute(&self, query: Query) -> DbFuture<'_, u64> {
         self.with_database(|database| database.run(query))
     }
 
     /// Atomically stores a new batch with all its lines. A batch that has already ended is retained until `kept_until`.
     pub fn create<'a>(&'a self, batch: &'a Batch, lines: &'a [NewLine], kept_until: Option<u64>) -> DbFuture<'a, ()> {
         self.with_database(move |database| async move {
-            let terms = encryption::encrypt(&hex::encode(batch.id), to_json(&batch.terms).as_bytes());
+            let terms = encryption::encrypt(&hex::encode(batch.id), to_json(&batch.params).as_bytes());
             let text = format!(
                 "INSERT INTO batches ({COLUMNS}, kept_until) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
             );
@@ -114,7 +114,7 @@ impl BatchStore {
     /// Returns the batch with this ID, unless its retention period has passed.
     pub fn batch(&self, id: Id, now: u64) -> DbFuture<'_, Option<Batch>> {
         let text = format!("SELECT {COLUMNS} FROM batches WHERE id = $1 AND coalesce(kept_until, $2) >= $2");
-        Box::pin(async move { Ok(self.fetch_all(dynamic_sql(text).bind(id).bind(now), read).await?.pop()) })
+        Box::pin(async move { Ok(self.fetch_all(dynamic_sql(text).bind(id).bind(now), read_batch).await?.pop()) })
     }
 
     /// Returns a page of batches, optionally filtered by owner and API format.
@@ -128,7 +128,7 @@ impl BatchStore {
                 .bind(dialect.name()),
             None => page.paginate(&select).bind(now),
         };
-        self.fetch_all(query, read)
+        self.fetch_all(query, read_batch)
     }
 
     /// Returns the number of a key's batches that have not ended.
@@ -199,12 +199,12 @@ impl BatchStore {
 
     /// Marks an ended batch for deletion by expiring its retention period.
     pub fn remove(&self, id: Id) -> DbFuture<'_, u64> {
-        self.run(sql("UPDATE batches SET kept_until = 0 WHERE id = $1 AND kept_until IS NOT NULL").bind(id))
+        self.execute(sql("UPDATE batches SET kept_until = 0 WHERE id = $1 AND kept_until IS NOT NULL").bind(id))
     }
 
     /// Deletes the batches whose retention period has passed.
     pub fn delete_expired(&self, now: u64) -> DbFuture<'_, u64> {
-        self.run(sql("DELETE FROM batches WHERE kept_until < $1").bind(now))
+        self.execute(sql("DELETE FROM batches WHERE kept_until < $1").bind(now))
     }
 }
 
@@ -219,7 +219,7 @@ async fn lock(database: &Database, id: Id) -> Result<Option<(DbTransaction, Batc
     let row = tx
         .fetch_optional(dynamic_sql(format!("SELECT {COLUMNS} FROM batches WHERE id = $1{lock_clause}")).bind(id))
         .await?;
-    Ok(row.as_ref().map(read).transpose()?.map(|batch| (tx, batch)))
+    Ok(row.as_ref().map(read_batch).transpose()?.map(|batch| (tx, batch)))
 }
 
 async fn commit(mut tx: DbTransaction, batch: &Batch) -> Result<(), sqlx::Error> {
@@ -234,11 +234,11 @@ fn to_json(value: &impl serde::Serialize) -> String {
 
 /// Reads a batch's ID, and the batch unless this node cannot decrypt or parse it. Such a batch is left to the other nodes.
 fn read_if_readable(row: &Row) -> Result<(Id, Option<Batch>), sqlx::Error> {
-    let batch = read(row).inspect_err(|cause| tracing::error!(%cause, "failed to read a batch"));
+    let batch = read_batch(row).inspect_err(|cause| tracing::error!(%cause, "failed to read a batch"));
     Ok((row.bytes("id")?, batch.ok()))
 }
 
-fn read(row: &Row) -> Result<Batch, sqlx::Error> {
+fn read_batch(row: &Row) -> Result<Batch, sqlx::Error> {
     let id = row.bytes("id")?;
     let terms = encryption::decrypt(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
     let terms = terms.map_err(|_| decode_error("terms", "is encrypted with a key that this node does not have"))?;
@@ -251,7 +251,7 @@ fn read(row: &Row) -> Result<Batch, sqlx::Error> {
         model: row.text("model")?,
         input_file: row.bytes("input_file")?,
         created_at: row.unsigned("created_at")?,
-        terms: serde_json::from_slice(&terms).map_err(|_| decode_error("terms", "is corrupt"))?,
+        params: serde_json::from_slice(&terms).map_err(|_| decode_error("terms", "is corrupt"))?,
         progress: serde_json::from_str(&row.text("progress")?).map_err(|_| decode_error("progress", "is corrupt"))?,
     })
 }

@@ -19,7 +19,7 @@ pub struct TenantCacheSettings {
     pub models: ModelPatterns,
     /// The wall-clock time at which the cache was enabled or last cleared, in microseconds. It is part of every cache
     /// key.
-    pub begun_at: u64,
+    pub reset_at: u64,
 }
 
 impl Database {
@@ -45,7 +45,7 @@ impl Database {
                          price_percent = excluded.price_percent, models = excluded.models, begun_at = excluded.begun_at");
         let query = query.bind(terms.scope.id).bind(format::kind(terms.scope.kind)).bind(terms.ttl_s);
         let mut tx = self.begin().await?;
-        tx.run(query.bind(u64::from(terms.price_percent)).bind(models.as_str()).bind(terms.begun_at)).await?;
+        tx.run(query.bind(u64::from(terms.price_percent)).bind(models.as_str()).bind(terms.reset_at)).await?;
         tx.commit().await
     }
 
@@ -69,6 +69,6 @@ fn read(row: &Row) -> Result<TenantCacheSettings, sqlx::Error> {
         ttl_s: row.unsigned("ttl_s")?,
         price_percent: u8::try_from(row.unsigned("price_percent")?).unwrap_or(100),
         models: ModelPatterns::new(models),
-        begun_at: row.unsigned("begun_at")?,
+        reset_at: row.unsigned("begun_at")?,
     })
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const DEPTH_MAX: usize = 2_000;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 /// The maximum number of rows that one statement deletes.
-const REMOVED_MAX: u64 = 1_000;
+const DELETE_BATCH_SIZE: u64 = 1_000;
 /// The size of a row and its index entries, excluding the two text columns.
 const ROW_BYTES: u64 = 300;
 /// The delay before size changes are written to the database. They are batched because many responses share one row.
@@ -29,7 +29,7 @@ const EVICTION_PAGES_MAX: usize = 20;
 #[derive(Clone, Debug)]
 pub struct Conversations {
     identity: Identity,
-    room: Arc<Space>,
+    space: Arc<Space>,
 }
 
 /// A stored response and its input.
@@ -62,7 +62,7 @@ impl StoredResponse {
 impl Conversations {
     /// Creates a store that uses the database of `identity`.
     pub fn new(identity: Identity) -> Self {
-        Self { identity, room: Arc::default() }
+        Self { identity, space: Arc::default() }
     }
 
     async fn with_database<T: Send, A: Future<Output = Result<T, sqlx::Error>> + Send>(
@@ -95,15 +95,15 @@ impl Conversations {
         .bind(response.input.as_str())
         .bind(response.response.as_str());
         self.with_database(|database| async move {
-            self.room.ensure_loaded(&database).await?;
-            let Some(bytes_to_free) = self.room.bytes_to_free(key_id, size, max_bytes) else { return Ok(false) };
+            self.space.ensure_loaded(&database).await?;
+            let Some(bytes_to_free) = self.space.bytes_to_free(key_id, size, max_bytes) else { return Ok(false) };
             if !self.evict(&database, Some(key_id), bytes_to_free, predecessors).await?
-                || !self.evict(&database, None, self.room.excess(size, max_bytes), predecessors).await?
+                || !self.evict(&database, None, self.space.excess(size, max_bytes), predecessors).await?
             {
                 return Ok(false);
             }
             let is_new = database.run(insert).await? > 0;
-            if is_new && self.room.record_change(key_id, now, size.cast_signed()) {
+            if is_new && self.space.record_change(key_id, now, size.cast_signed()) {
                 self.schedule_flush();
             }
             Ok(true)
@@ -116,7 +116,7 @@ impl Conversations {
         let schedule = Schedule::until_success(FLUSH_DELAY).first_after(FLUSH_DELAY);
         self.identity.jobs().schedule(job, schedule, self.clone(), |store| {
             Box::pin(async move {
-                let space = &store.room;
+                let space = &store.space;
                 store.with_database(|database| async move { space.flush(&database).await }).await?;
                 Ok(())
             })
@@ -169,7 +169,7 @@ impl Conversations {
     fn count_removed(&self, rows: &[Row]) -> Result<(), sqlx::Error> {
         for row in rows {
             let bytes = (row.unsigned("bytes")? + ROW_BYTES).cast_signed();
-            if self.room.record_change(row.bytes("key_id")?, row.unsigned("created_at")?, -bytes) {
+            if self.space.record_change(row.bytes("key_id")?, row.unsigned("created_at")?, -bytes) {
                 self.schedule_flush();
             }
         }
@@ -267,7 +267,7 @@ pub fn start_response_cleanup(jobs: &Jobs, database: Database, hours: u64) {
 async fn remove_before(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     loop {
         let delete = sql("DELETE FROM responses WHERE id IN (SELECT id FROM responses WHERE created_at < $1 LIMIT $2)");
-        if database.run(delete.bind(wall_us).bind(REMOVED_MAX)).await? < REMOVED_MAX {
+        if database.run(delete.bind(wall_us).bind(DELETE_BATCH_SIZE)).await? < DELETE_BATCH_SIZE {
             break;
         }
     }
@@ -348,7 +348,7 @@ mod tests {
             let is_there = async |number: u32| store.get(greedy, &number.to_string()).await.unwrap().is_some();
             assert_eq!([is_there(0).await, is_there(1).await, is_there(79).await], [true, false, true]);
             // Other keys still have space, and a new node reads the current sizes from the database.
-            store.room.flush(identity.database()).await.unwrap();
+            store.space.flush(identity.database()).await.unwrap();
             assert_eq!(held(&store).await, (50_000, 50_000));
             let store = Conversations::new(identity.clone());
             for number in 0..40 {
@@ -367,7 +367,7 @@ mod tests {
             }
             assert_eq!(held(&store).await.0, most - most / 10);
             assert!(store.remove(other, "other 39").await.unwrap() && !store.remove(other, "other 39").await.unwrap());
-            store.room.flush(identity.database()).await.unwrap();
+            store.space.flush(identity.database()).await.unwrap();
             let (rows, counted) = held(&store).await;
             assert_eq!((rows, counted), (most - most / 10 - 1_000, rows));
             store.conversation(other, "other 38").await.unwrap();

@@ -28,17 +28,17 @@ pub type OtherNames<'a> = &'a (dyn Fn(&str) -> PriceNames + Sync);
 #[derive(Clone, Debug)]
 pub struct PriceNames {
     /// The model to which an alias resolves.
-    pub behind: String,
+    pub resolved_model: String,
     /// The provider's name for the resolved model.
-    pub there: String,
+    pub upstream_model: String,
     /// Whether each target of the model may have its own price, named `MODEL@TARGET`.
-    pub by_target: bool,
+    pub has_target_prices: bool,
 }
 
 impl PriceNames {
     /// Returns the names to use for a model that is no longer served.
     pub fn unknown(model: &str) -> Self {
-        Self { behind: model.to_owned(), there: model.to_owned(), by_target: true }
+        Self { resolved_model: model.to_owned(), upstream_model: model.to_owned(), has_target_prices: true }
     }
 }
 
@@ -87,7 +87,7 @@ impl<'a> Corrector<'a> {
         loop {
             let calls = storage::page(&database, &pass.correction, &pass.models(), pass.end_time()).await?;
             let Some(last) = calls.last() else { return Ok(changes) };
-            pass.correction.place = last.place.clone();
+            pass.correction.cursor = last.cursor.clone();
             pass.reprice(&calls, &closed, &mut changes).await?;
         }
     }
@@ -110,10 +110,10 @@ impl<'a> Corrector<'a> {
             let mut changes = Changes::default();
             let repriced = pass.reprice(&calls, &closed, &mut changes).await?;
             let started_us = base::clock::boot_us();
-            if !storage::write(database, &pass.correction, &last.place, &closed, &repriced, &changes).await? {
+            if !storage::write(database, &pass.correction, &last.cursor, &closed, &repriced, &changes).await? {
                 return Ok(());
             }
-            pass.correction.place = last.place.clone();
+            pass.correction.cursor = last.cursor.clone();
             // New usage records and key changes need the same lock, so leave it free half of the time.
             tokio::time::sleep(std::time::Duration::from_micros(base::clock::boot_us().saturating_sub(started_us)))
                 .await;
@@ -135,7 +135,9 @@ impl Pass<'_> {
     /// Returns the requested model names that resolve to the corrected model.
     fn models(&self) -> Vec<&str> {
         let priced = self.correction.names();
-        let is_priced = |others: &PriceNames| priced.contains(&&*others.behind) || priced.contains(&&*others.there);
+        let is_priced = |others: &PriceNames| {
+            priced.contains(&&*others.resolved_model) || priced.contains(&&*others.upstream_model)
+        };
         self.names.iter().filter(|(_, others)| is_priced(others)).map(|(model, _)| model.as_str()).collect()
     }
 
@@ -158,14 +160,14 @@ impl Pass<'_> {
         };
         let mut all = Vec::new();
         for call in calls {
-            let UsageCursor { started_at, .. } = call.place;
+            let UsageCursor { started_at, .. } = call.cursor;
             let others = self.names.get(&call.model);
             let [resolved_model, upstream_model] =
-                others.map_or([&call.model; 2], |others| [&others.behind, &others.there]);
+                others.map_or([&call.model; 2], |others| [&others.resolved_model, &others.upstream_model]);
             let model_names = [&call.model, resolved_model, &call.pool, upstream_model].map(String::as_str);
             // Try the names in the same order as the price lookup of a request.
             let target_names = [resolved_model, &call.pool].map(|name| format!("{name}@{}", call.provider));
-            let target_names = target_names.iter().filter(|_| others.is_none_or(|others| others.by_target));
+            let target_names = target_names.iter().filter(|_| others.is_none_or(|others| others.has_target_prices));
             let names: Vec<&str> = target_names.map(String::as_str).chain(model_names).collect();
             let Some((_, new)) =
                 self.prices[0].price_at(&names, started_at).filter(|(name, _)| *name == self.correction.model)
@@ -193,7 +195,7 @@ impl Pass<'_> {
                     *changes.budgets.entry(window).or_default() += cost.nano_usd - call.cost_nano_usd;
                 }
             }
-            all.push(RepricedCall { call, cost, carried: is_closed.then_some(months) });
+            all.push(RepricedCall { call, cost, carry_over: is_closed.then_some(months) });
         }
         Ok(all)
     }

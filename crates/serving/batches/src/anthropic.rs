@@ -25,7 +25,7 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
     let shared = &request.shared;
     let unparsed = Arc::new(AtomicUsize::new(0));
     let chunks = stream_large_body(
-        &shared.app.bodies,
+        &shared.app.body_limits,
         File::BYTES_MAX as usize,
         (&request.head.headers, body),
         unparsed.clone(),
@@ -34,10 +34,10 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
     let window = "24h".to_owned();
     let terms = BatchParams { endpoint, window, results_kept_us: shared.retention_us(), ..BatchParams::default() };
     let batch = create::prepare(request, Dialect::Anthropic, &Route::from_wire(Wire::Anthropic), terms, DAY_US).await?;
-    let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.bodies.bytes_max);
+    let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.body_limits.bytes_max);
     let mut writer = Writer::create(shared, request.owner, request.caller.key_id).await?;
     let mut chunks = Box::pin(chunks);
-    let mut buffer = shared.app.bodies.memory.buffer_reservation(request.caller.key_id);
+    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id);
     while !reader.is_stopped()
         && let Some(chunk) = chunks.try_next().await?
     {
@@ -79,8 +79,8 @@ pub(crate) async fn cancel(request: &BatchApiRequest) -> Result<Response<Body>, 
 pub(crate) async fn results(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
     let file = load_finished(request).await?.progress.output_file.unwrap_or_default();
     let file = request.shared.store.file(request.owner, file, now()).await.map_err(database_error)?;
-    let file = file.ok_or_else(|| Error::UnknownObject { what: "batch", id: request.id.clone() })?;
-    content::download_response(&request.shared.pieces, &file).await
+    let file = file.ok_or_else(|| Error::UnknownObject { object_type: "batch", id: request.id.clone() })?;
+    content::download_response(&request.shared.chunks, &file).await
 }
 
 pub(crate) async fn delete(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
@@ -105,7 +105,7 @@ fn to_json(batch: &Batch) -> Value {
     let totals = &batch.progress.totals;
     let reason = progress.ending.map(|(reason, _)| reason);
     let has_ended = progress.ended_at.is_some();
-    let rest = batch.terms.lines.saturating_sub(totals.done());
+    let rest = batch.params.lines.saturating_sub(totals.done());
     let rest_as = |this: EndReason| if has_ended && reason == Some(this) { rest } else { 0 };
     let cancelled_at = progress.ending.filter(|(reason, _)| *reason == EndReason::Cancelled).map(|(_, at)| rfc3339(at));
     let status = match (has_ended, reason) {
@@ -115,7 +115,7 @@ fn to_json(batch: &Batch) -> Value {
     };
     json!({
         "id": batch.name(), "type": "message_batch", "processing_status": status,
-        "created_at": rfc3339(batch.created_at), "expires_at": rfc3339(batch.terms.expires_at),
+        "created_at": rfc3339(batch.created_at), "expires_at": rfc3339(batch.params.expires_at),
         "ended_at": progress.ended_at.map(rfc3339), "cancel_initiated_at": cancelled_at, "archived_at": null,
         // The URL is relative because a gateway behind a proxy does not know its own host. The SDKs resolve it against
         // their base URL.

@@ -61,12 +61,12 @@ impl BatchApiRequest {
             Error::invalid(after, format!("`{after}` is not a valid ID. Use an ID from the previous page of results."))
         };
         let after = self.parameter(after).map(|id| id_of(id).ok_or_else(invalid_id)).transpose()?;
-        Ok(Page { after, is_ascending: false, most: limit + 1 })
+        Ok(Page { after, is_ascending: false, limit: limit + 1 })
     }
 
     /// Loads the batch whose ID is in the request path. Another owner's batch is reported as not found.
     pub(crate) async fn load_batch(&self, dialect: Dialect) -> Result<Batch, Error> {
-        let unknown = || Error::UnknownObject { what: "batch", id: self.id.clone() };
+        let unknown = || Error::UnknownObject { object_type: "batch", id: self.id.clone() };
         let id = Batch::parse_id(&self.id).ok_or_else(unknown)?;
         let batch = self.shared.store.batch(id, now()).await.map_err(database_error)?;
         batch.filter(|batch| batch.owner == self.owner && batch.dialect == dialect).ok_or_else(unknown)
@@ -78,9 +78,9 @@ impl BatchApiRequest {
         let changed = self
             .shared
             .store
-            .update_progress(batch.id, |progress| _ = progress.close(EndReason::Cancelled, now()))
+            .update_progress(batch.id, |progress| _ = progress.stop_new_lines(EndReason::Cancelled, now()))
             .await;
-        self.shared.pieces.news.notify_one();
+        self.shared.chunks.batch_created.notify_one();
         Ok(changed.map_err(database_error)?.unwrap_or(batch))
     }
 
@@ -89,7 +89,7 @@ impl BatchApiRequest {
         let BatchContext { app, config, store, .. } = &*self.shared;
         if !app.admission.has_release(3) {
             return Err(Error::BatchesUnavailable {
-                why: "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`",
+                reason: "an administrator has not yet completed the cluster upgrade with `gateway cluster upgrade finalize`",
             });
         }
         if store.bytes_used_by(self.caller.key_id, now()).await.map_err(database_error)?
@@ -114,7 +114,7 @@ pub(crate) fn json_reply(body: &Value) -> Response<Body> {
 
 /// Builds the response for one page of a list, in the format that OpenAI and Anthropic share.
 pub(crate) fn list_response(mut found: Vec<Value>, page: Page, is_reversed: bool) -> Response<Body> {
-    let has_more = found.len() as u64 == page.most;
+    let has_more = found.len() as u64 == page.limit;
     found.truncate(found.len() - usize::from(has_more));
     if is_reversed {
         found.reverse();

@@ -33,14 +33,14 @@ pub(crate) struct ChunkStore {
     group: Participant,
     bucket: Option<Bucket>,
     /// The node from which a chunk was last fetched.
-    source: AtomicU64,
+    last_source_node: AtomicU64,
     /// Signals that this node or another node has created a batch.
-    pub(crate) news: Notify,
+    pub(crate) batch_created: Notify,
 }
 
 impl ChunkStore {
     pub(crate) fn new(folder: PathBuf, group: Participant, bucket: Option<Bucket>) -> Self {
-        Self { disk: Disk(folder), group, bucket, source: AtomicU64::new(0), news: Notify::new() }
+        Self { disk: Disk(folder), group, bucket, last_source_node: AtomicU64::new(0), batch_created: Notify::new() }
     }
 
     /// Stores a chunk. `partner` is the node that stored the copy of the previous chunk.
@@ -54,11 +54,11 @@ impl ChunkStore {
         });
         written.map_err(|cause| {
             tracing::error!(%cause, "failed to write a batch file");
-            Error::UploadUnwritten
+            Error::UploadWriteFailed
         })?;
         is_copied
             .then_some(())
-            .ok_or(Error::BatchesUnavailable { why: "the file could not be copied to a second node" })
+            .ok_or(Error::BatchesUnavailable { reason: "the file could not be copied to a second node" })
     }
 
     /// Reads a chunk from the local disk, the bucket or another node. Chunks that were written before a bucket was
@@ -74,13 +74,13 @@ impl ChunkStore {
                 return Ok(chunk);
             }
         }
-        for node in self.peer_order(file, self.source.load(Ordering::Relaxed)) {
+        for node in self.peer_order(file, self.last_source_node.load(Ordering::Relaxed)) {
             if let Some(chunk) = self.query_peer(node, GetCall(file, number), Vec::new()).await.and_then(opened) {
-                self.source.store(node, Ordering::Relaxed);
+                self.last_source_node.store(node, Ordering::Relaxed);
                 return Ok(chunk);
             }
         }
-        Err(Error::BatchesUnavailable { why: "no reachable node has the file" })
+        Err(Error::BatchesUnavailable { reason: "no reachable node has the file" })
     }
 
     /// Deletes a file, whose size can be unknown. A node that does not respond deletes its chunks later, during its own
@@ -116,7 +116,7 @@ impl ChunkStore {
 
     /// Notifies all nodes that a batch has been created or has to stop.
     pub(crate) async fn announce(&self) {
-        self.news.notify_one();
+        self.batch_created.notify_one();
         self.query_peers(LookCall).await;
     }
 
@@ -174,7 +174,7 @@ impl ChunkStore {
 
 fn bucket_error(why: &BucketError) -> Error {
     tracing::error!(why = why.to_string(), "a request to the S3 bucket (batches.s3_url) failed");
-    Error::BatchesUnavailable { why: "the storage bucket returned an error (see the gateway's log)" }
+    Error::BatchesUnavailable { reason: "the storage bucket returned an error (see the gateway's log)" }
 }
 
 fn chunk_name(file: Id, number: u64) -> String {

@@ -23,18 +23,25 @@ pub(crate) struct Writer {
     /// The metadata of the file. Its size is the number of bytes added so far.
     pub(crate) file: File,
     pending: Vec<u8>,
-    pieces: u64,
-    partner: u64,
-    is_kept: bool,
+    chunk_count: u64,
+    partner_node: u64,
+    is_persisted: bool,
 }
 
 impl Writer {
     pub(crate) async fn create(shared: &Arc<BatchContext>, owner: Id, key_id: Id) -> Result<Self, Error> {
-        let id = shared.app.ids.next().0;
+        let id = shared.app.request_ids.next().0;
         let created_at = now();
         let file = File { id, owner, key_id, created_at, expires_at: created_at + DAY_US, ..File::default() };
         shared.store.register_file(&file).await.map_err(database_error)?;
-        Ok(Self { shared: shared.clone(), file, pending: Vec::new(), pieces: 0, partner: 0, is_kept: false })
+        Ok(Self {
+            shared: shared.clone(),
+            file,
+            pending: Vec::new(),
+            chunk_count: 0,
+            partner_node: 0,
+            is_persisted: false,
+        })
     }
 
     pub(crate) async fn add(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
@@ -53,8 +60,8 @@ impl Writer {
     /// Writes the buffered data as a chunk.
     pub(crate) async fn flush(&mut self) -> Result<(), Error> {
         if !self.pending.is_empty() {
-            self.shared.pieces.put(self.file.id, self.pieces, &self.pending, &mut self.partner).await?;
-            self.pieces += 1;
+            self.shared.chunks.put(self.file.id, self.chunk_count, &self.pending, &mut self.partner_node).await?;
+            self.chunk_count += 1;
             self.pending.clear();
         }
         Ok(())
@@ -63,14 +70,14 @@ impl Writer {
     /// Keeps the file, and leaves it to the caller to complete the database row. An incomplete file expires after a
     /// day.
     pub(crate) fn persist(mut self) -> File {
-        self.is_kept = true;
+        self.is_persisted = true;
         self.file.clone()
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };
+        let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_persisted) else { return };
         let shared = self.shared.clone();
         let id = self.file.id;
         runtime.spawn(async move {
@@ -104,21 +111,21 @@ pub(crate) async fn download_response(chunk_store: &Arc<ChunkStore>, file: &File
 /// A reader for byte ranges of one file that are close to each other.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    pieces: Arc<ChunkStore>,
+    chunks: Arc<ChunkStore>,
     file: Id,
-    latest: Mutex<VecDeque<(u64, Bytes)>>,
+    cache: Mutex<VecDeque<(u64, Bytes)>>,
 }
 
 impl Reader {
     pub(crate) fn new(chunk_store: Arc<ChunkStore>, file: Id) -> Self {
-        Self { pieces: chunk_store, file, latest: Mutex::default() }
+        Self { chunks: chunk_store, file, cache: Mutex::default() }
     }
 
     /// Reads a byte range into a new buffer, so that a waiting line does not keep a whole chunk in memory.
     pub(crate) async fn read(&self, start: u64, bytes: u64) -> Result<Bytes, Error> {
         let length = usize::try_from(bytes).map_err(|_| Error::Internal)?;
         let mut read = Vec::with_capacity(length);
-        let mut latest = self.latest.lock().await;
+        let mut latest = self.cache.lock().await;
         while read.len() < length {
             let at = start + read.len() as u64;
             let number = at / CHUNK_BYTES as u64;
@@ -126,7 +133,7 @@ impl Reader {
             let chunk = match latest.iter().find(|(known, _)| *known == number) {
                 Some((_, chunk)) => chunk.clone(),
                 None => {
-                    let chunk = self.pieces.get(self.file, number).await?;
+                    let chunk = self.chunks.get(self.file, number).await?;
                     latest.push_front((number, chunk.clone()));
                     latest.truncate(CACHED_CHUNKS);
                     chunk

@@ -34,11 +34,11 @@ const RETRY_MAX: Duration = Duration::from_secs(8);
 #[derive(Default)]
 struct Coordinator {
     /// Each worker's heartbeat counter, and the time since which it has been unchanged.
-    beats: BTreeMap<u64, (u64, Instant)>,
-    looked: Option<Instant>,
+    heartbeats: BTreeMap<u64, (u64, Instant)>,
+    last_check_at: Option<Instant>,
     /// The number of completed lines, sampled once per second.
-    done: VecDeque<(Instant, u64)>,
-    forecast: Option<Instant>,
+    completed_samples: VecDeque<(Instant, u64)>,
+    last_forecast_at: Option<Instant>,
     /// The first hour of the history, and the interactive usage in past weeks.
     history: Option<(u64, Vec<Vec<HourlyUsage>>)>,
 }
@@ -91,8 +91,8 @@ impl Coordinator {
         if !progress.is_judged && batch.has_sample() {
             check_budget(work, batch).await?;
         }
-        if is_lead_worker(work, progress) && self.forecast.is_none_or(|at| at.elapsed() >= FORECAST_INTERVAL) {
-            self.forecast = Some(Instant::now());
+        if is_lead_worker(work, progress) && self.last_forecast_at.is_none_or(|at| at.elapsed() >= FORECAST_INTERVAL) {
+            self.last_forecast_at = Some(Instant::now());
             self.forecast(work, batch).await?;
         }
         Ok(())
@@ -104,12 +104,12 @@ impl Coordinator {
     async fn detect_dead_workers(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
         let workers = &batch.progress.workers;
         let now = Instant::now();
-        if self.looked.replace(now).is_none_or(|last_check_at| now - last_check_at > LEASE) {
-            self.beats.clear();
+        if self.last_check_at.replace(now).is_none_or(|last_check_at| now - last_check_at > LEASE) {
+            self.heartbeats.clear();
         }
-        self.beats.retain(|worker, (beat, _)| workers.get(worker).is_some_and(|known| known.beat == *beat));
+        self.heartbeats.retain(|worker, (beat, _)| workers.get(worker).is_some_and(|known| known.beat == *beat));
         for (&number, worker) in workers {
-            let (beat, since) = *self.beats.entry(number).or_insert((worker.beat, now));
+            let (beat, since) = *self.heartbeats.entry(number).or_insert((worker.beat, now));
             if now - since >= 2 * LEASE {
                 tracing::warn!(
                     batch = batch.name(),
@@ -124,16 +124,16 @@ impl Coordinator {
 
     fn record_throughput(&mut self, progress: &Progress) {
         if progress.paused.is_some() || progress.service_in_use().is_some() {
-            self.done.clear();
-        } else if self.done.back().is_none_or(|(at, _)| at.elapsed() >= Duration::from_secs(1)) {
-            self.done.push_back((Instant::now(), progress.totals.done()));
-            self.done.retain(|(at, _)| at.elapsed() <= THROUGHPUT_WINDOW);
+            self.completed_samples.clear();
+        } else if self.completed_samples.back().is_none_or(|(at, _)| at.elapsed() >= Duration::from_secs(1)) {
+            self.completed_samples.push_back((Instant::now(), progress.totals.done()));
+            self.completed_samples.retain(|(at, _)| at.elapsed() <= THROUGHPUT_WINDOW);
         }
     }
 
     fn throughput(&self) -> Option<f64> {
         // Skip the first second, which includes the initial burst and no responses to slow lines.
-        let mut samples = self.done.iter().skip(1).skip_while(|(_, done)| *done == 0);
+        let mut samples = self.completed_samples.iter().skip(1).skip_while(|(_, done)| *done == 0);
         let (from, before) = *samples.next()?;
         let (to, after) = *samples.last()?;
         (to - from >= THROUGHPUT_WINDOW_MIN).then(|| after.saturating_sub(before) as f64 / (to - from).as_secs_f64())
@@ -151,14 +151,14 @@ impl Coordinator {
         };
         let outlook = ForecastInput {
             now,
-            rest: batch.terms.lines.saturating_sub(progress.totals.done()),
+            remaining_lines: batch.params.lines.saturating_sub(progress.totals.done()),
             line: LineSize::from_batch(batch),
-            at_once: limits.line_concurrency(&shared.config).saturating_mul(progress.workers.len() as u64),
+            concurrency: limits.line_concurrency(&shared.config).saturating_mul(progress.workers.len() as u64),
             weeks: if limits.is_none() { &[] } else { weeks },
             first_hour: *first_hour,
-            of_caller: Limits::for_caller(work.state().tenants.as_deref().unwrap_or_default()),
+            caller_limits: Limits::for_caller(work.state().tenants.as_deref().unwrap_or_default()),
             limits,
-            pace: throughput,
+            throughput,
         };
         let here = outlook.forecast();
         let is_recalled =
@@ -192,7 +192,7 @@ async fn history(work: &BatchWork, now: u64) -> Result<(u64, Vec<Vec<HourlyUsage
         names.extend([found.model.to_string()].into_iter().chain(others));
         names.dedup();
     }
-    let hours = 24 * batch.terms.expires_at.saturating_sub(now).div_ceil(DAY_US).max(1);
+    let hours = 24 * batch.params.expires_at.saturating_sub(now).div_ceil(DAY_US).max(1);
     let mut weeks = Vec::new();
     for week in 1..=HISTORY_WEEKS {
         let from = first_hour.saturating_sub(week * 7 * 24);
@@ -214,7 +214,7 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let mut tenants = tenants(app, &caller, &batch.model).to_vec();
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     let money =
-        app.admission.budget_within(&tenants, Duration::from_micros(batch.terms.expires_at.saturating_sub(now)));
+        app.admission.budget_within(&tenants, Duration::from_micros(batch.params.expires_at.saturating_sub(now)));
     let short = money.zip(batch.remaining_cost()).filter(|((_, money), rest)| rest > money);
     let problem = short.map(|((scope, money), rest)| {
         let totals = &batch.progress.totals;
@@ -242,7 +242,7 @@ async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let change = |progress: &mut Progress| {
         let is_first = !std::mem::replace(&mut progress.is_judged, true);
         if let Some(problem) = problem.filter(|_| is_first)
-            && progress.close(EndReason::Failed, now)
+            && progress.stop_new_lines(EndReason::Failed, now)
         {
             progress.problems.push(problem);
         }

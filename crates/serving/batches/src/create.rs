@@ -57,7 +57,7 @@ pub(crate) async fn prepare(
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
     let inherited = INHERITED_HEADERS.into_iter().chain(caller.end_user_source());
-    let id = request.shared.app.ids.next().0;
+    let id = request.shared.app.request_ids.next().0;
     let created_at = now();
     let terms = BatchParams {
         expires_at: created_at + window_us,
@@ -68,7 +68,15 @@ pub(crate) async fn prepare(
         parent_session: parent_session.filter(|_| caller.session.is_some()),
         ..terms
     };
-    Ok(Batch { id, owner: request.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })
+    Ok(Batch {
+        id,
+        owner: request.owner,
+        key_id: caller.key_id,
+        dialect,
+        created_at,
+        params: terms,
+        ..Batch::default()
+    })
 }
 
 /// Feeds the next chunk of a file to `reader` on a blocking thread.
@@ -107,17 +115,17 @@ pub(crate) async fn complete(
     let shared = &request.shared;
     (batch.input_file, batch.model) = (file, std::mem::take(&mut input.model));
     if !input.problems.is_empty() {
-        batch.progress.close(EndReason::Failed, batch.created_at);
+        batch.progress.stop_new_lines(EndReason::Failed, batch.created_at);
         (batch.progress.problems, batch.progress.ended_at) = (input.problems, Some(batch.created_at));
         let kept_until = batch.created_at + shared.retention_us();
         shared.store.create(&batch, &[], Some(kept_until)).await.map_err(database_error)?;
         return Ok(batch);
     }
-    (batch.terms.lines, batch.terms.bytes) =
+    (batch.params.lines, batch.params.bytes) =
         (input.lines.len() as u64, input.lines.iter().map(|line| line.bytes).sum());
     let admission = &shared.app.admission;
     let session = admission.batch_session(&request.caller, &batch).await?;
-    if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
+    if session.is_none() && batch.params.budget_nano_usd.or(batch.params.tokens).is_some() {
         let reason = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
             X-Tokligence-Session-Budget-Usd and X-Tokligence-Session-Tokens headers.";
         return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", reason));
@@ -126,13 +134,18 @@ pub(crate) async fn complete(
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     batch.session = session.and_then(|session| Some(session.tenants.first()?.scope.id));
     batch.progress.is_judged =
-        batch.terms.budget_nano_usd.is_none() && admission.budget_within(&tenants, Duration::ZERO).is_none();
+        batch.params.budget_nano_usd.is_none() && admission.budget_within(&tenants, Duration::ZERO).is_none();
     if input.models.len() == 1 {
         batch.progress.service = provider_batch::eligible_target(shared, &request.caller, &batch, &tenants);
     }
     shared.store.create(&batch, &input.lines, None).await.map_err(database_error)?;
-    tracing::info!(batch = batch.name(), key = &*request.caller.key_prefix, lines = batch.terms.lines, "batch started");
-    let chunk_store = shared.pieces.clone();
+    tracing::info!(
+        batch = batch.name(),
+        key = &*request.caller.key_prefix,
+        lines = batch.params.lines,
+        "batch started"
+    );
+    let chunk_store = shared.chunks.clone();
     tokio::spawn(async move { chunk_store.announce().await });
     Ok(batch)
 }

@@ -50,8 +50,12 @@ pub(crate) async fn upload(request: &BatchApiRequest, body: Body) -> Result<Resp
     let boundary = boundary.ok_or_else(not_a_form)?;
     let unparsed = Arc::new(AtomicUsize::new(0));
     let too_large = || Error::BodyTooLarge { limit: File::BYTES_MAX as usize };
-    let chunks =
-        stream_large_body(&shared.app.bodies, File::BYTES_MAX as usize + (64 << 10), (headers, body), unparsed.clone());
+    let chunks = stream_large_body(
+        &shared.app.body_limits,
+        File::BYTES_MAX as usize + (64 << 10),
+        (headers, body),
+        unparsed.clone(),
+    );
     let mut form = Multipart::new(
         chunks.map_err(|error| if matches!(error, Error::BodyTooLarge { .. }) { too_large() } else { error })?,
         boundary,
@@ -129,7 +133,7 @@ pub(crate) async fn retrieve(request: &BatchApiRequest) -> Result<Response<Body>
 }
 
 pub(crate) async fn content(request: &BatchApiRequest) -> Result<Response<Body>, Error> {
-    content::download_response(&request.shared.pieces, &find(request, &request.id).await?).await
+    content::download_response(&request.shared.chunks, &find(request, &request.id).await?).await
 }
 
 /// Deletes a file. A batch that is reading the file continues to run.
@@ -142,7 +146,7 @@ pub(crate) async fn delete(request: &BatchApiRequest) -> Result<Response<Body>, 
 
 /// Loads one of the caller's files. Another owner's file is reported as not found.
 pub(crate) async fn find(request: &BatchApiRequest, name: &str) -> Result<File, Error> {
-    let unknown = || Error::UnknownObject { what: "file", id: name.to_owned() };
+    let unknown = || Error::UnknownObject { object_type: "file", id: name.to_owned() };
     let found = request.shared.store.file(request.owner, parse_file_id(name).ok_or_else(unknown)?, now()).await;
     found
         .map_err(database_error)?

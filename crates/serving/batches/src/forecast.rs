@@ -37,7 +37,7 @@ impl Limits {
     pub(crate) fn for_model(app: &App, model: &str) -> Self {
         let Some(found) = app.pools.find(model) else { return Self::NONE };
         let pool_limits =
-            |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::from_pool_limits(&limits));
+            |pool: &str| app.limit_status.limits(pool).map_or(Self::NONE, |limits| Self::from_pool_limits(&limits));
         let of_targets =
             found.pool.targets.iter().map(|target| target.own_pool.as_deref().map_or(Self::NONE, pool_limits));
         let together = of_targets.reduce(|sum, one| sum.combine(one, |sum, one| sum + one)).unwrap_or(Self::NONE);
@@ -88,13 +88,13 @@ pub(crate) struct LineSize {
     input: f64,
     output: f64,
     seconds: f64,
-    is_guess: bool,
+    is_estimate: bool,
 }
 
 impl LineSize {
     pub(crate) fn from_batch(batch: &Batch) -> Self {
         let totals = &batch.progress.totals;
-        let terms = &batch.terms;
+        let terms = &batch.params;
         let bytes =
             terms.bytes.saturating_sub(totals.bytes) as f64 / terms.lines.saturating_sub(totals.done()).max(1) as f64;
         let answered = totals.answered as f64;
@@ -104,14 +104,14 @@ impl LineSize {
                 input: bytes / BYTES_PER_TOKEN,
                 output: DEFAULT_OUTPUT_TOKENS,
                 seconds: DEFAULT_LINE_SECONDS,
-                is_guess: true,
+                is_estimate: true,
             };
         }
         Self {
             input: bytes * totals.input_tokens as f64 / totals.answered_bytes.max(1) as f64,
             output: totals.output_tokens as f64 / answered,
             seconds: (totals.took_us as f64 / here / SECOND_US as f64).max(0.001),
-            is_guess: false,
+            is_estimate: false,
         }
     }
 }
@@ -121,18 +121,18 @@ impl LineSize {
 pub(crate) struct ForecastInput<'a> {
     pub(crate) now: u64,
     /// The number of lines without a result.
-    pub(crate) rest: u64,
+    pub(crate) remaining_lines: u64,
     pub(crate) line: LineSize,
     /// The limits of the model. `caller_limits` has the limits of the batch's key, user and team.
     pub(crate) limits: Limits,
-    pub(crate) of_caller: Limits,
+    pub(crate) caller_limits: Limits,
     /// The number of lines that the whole cluster runs concurrently.
-    pub(crate) at_once: u64,
+    pub(crate) concurrency: u64,
     /// The interactive usage in each past week, per hour starting at `first_hour`. Each series repeats after its end.
     pub(crate) weeks: &'a [Vec<HourlyUsage>],
     pub(crate) first_hour: u64,
     /// The recent throughput in lines per second.
-    pub(crate) pace: Option<f64>,
+    pub(crate) throughput: Option<f64>,
 }
 
 impl ForecastInput<'_> {
@@ -149,7 +149,7 @@ impl ForecastInput<'_> {
             weeks.iter().flat_map(|week| [soon, f64::INFINITY].map(|half_life_h| self.remaining_us(week, half_life_h)));
         let (shortest, longest) =
             all.fold((likely, likely), |(shortest, longest), one| (shortest.min(one), longest.max(one)));
-        let spread = if self.line.is_guess { 2.0 } else { 1.2 };
+        let spread = if self.line.is_estimate { 2.0 } else { 1.2 };
         let at = |us: f64| self.now + (us as u64).min(HORIZON_US);
         // Add the duration of the last line.
         let last = self.line.seconds * SECOND_US as f64;
@@ -169,13 +169,13 @@ impl ForecastInput<'_> {
             let used = hour.checked_rem(week.len()).map(|hour| week[hour]).unwrap_or_default();
             self.spare_line_rate(used).max(all * FREE_FRACTION_MIN)
         };
-        let throughput = self.pace.filter(|_| !self.line.is_guess);
+        let throughput = self.throughput.filter(|_| !self.line.is_estimate);
         let correction =
             throughput.map_or(
                 1.0,
                 |throughput| if throughput > 0.0 { throughput / free_at(self.now) } else { FREE_FRACTION_MIN },
             );
-        let mut rest = self.rest as f64;
+        let mut rest = self.remaining_lines as f64;
         let mut gone = 0;
         while gone < HORIZON_US {
             let at = self.now + gone;
@@ -200,11 +200,11 @@ impl ForecastInput<'_> {
         let in_flight = seconds * if output >= 1.0 { written / output } else { calls };
         let each =
             [(read + written, input + output), (calls, 1.0), (read, input), (written, output), (in_flight, seconds)];
-        let limits = self.limits.0.into_iter().zip(self.of_caller.0);
+        let limits = self.limits.0.into_iter().zip(self.caller_limits.0);
         let fitting = limits.zip(each).filter(|(_, (_, line))| *line > 0.0);
         let fitting = fitting
             .map(|((limit, caller_limit), (interactive, line))| (limit - interactive).clamp(0.0, caller_limit) / line);
-        fitting.fold(self.at_once as f64 / seconds, f64::min)
+        fitting.fold(self.concurrency as f64 / seconds, f64::min)
     }
 }
 
@@ -216,17 +216,17 @@ mod tests {
     fn hours(rest: u64, weeks: &[Vec<HourlyUsage>], pace: Option<f64>) -> [f64; 3] {
         let mut limits = Limits::NONE;
         limits.0[1] = 10.0;
-        let line = LineSize { input: 10.0, output: 10.0, seconds: 1.0, is_guess: false };
+        let line = LineSize { input: 10.0, output: 10.0, seconds: 1.0, is_estimate: false };
         let end = ForecastInput {
             now: 0,
-            rest,
+            remaining_lines: rest,
             line,
             limits,
-            of_caller: Limits::NONE,
-            at_once: 100,
+            caller_limits: Limits::NONE,
+            concurrency: 100,
             weeks,
             first_hour: 0,
-            pace,
+            throughput: pace,
         }
         .forecast();
         [end.earliest, end.likely, end.latest].map(|at| (at as f64 / HOUR_US as f64 * 10.0).round() / 10.0)

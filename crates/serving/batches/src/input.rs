@@ -29,8 +29,8 @@ pub(crate) fn route(endpoint: &str) -> Option<Route> {
         // Only endpoints with JSON requests and responses can be used in a batch.
         path => Route::from_kind(KINDS.into_iter().find(|kind| {
             kind.path == path
-                && kind.sent != RequestEncoding::Socket
-                && kind.gives != OutputKind::Sound
+                && kind.encoding != RequestEncoding::Socket
+                && kind.output != OutputKind::Audio
                 && kind.unit != Unit::Second
         })?),
     })
@@ -73,11 +73,11 @@ pub(crate) struct InputReader {
     custom_ids: HashSet<String>,
     /// The number of bytes read so far. `line_number` is the current line number, starting at 1.
     position: u64,
-    number: u64,
+    line_number: u64,
     /// The current line, which begins at offset `line_start`.
     line: Vec<u8>,
-    start: u64,
-    is_over: bool,
+    line_start: u64,
+    is_stopped: bool,
     list: ListState,
 }
 
@@ -85,26 +85,26 @@ pub(crate) struct InputReader {
 #[derive(Debug, Default)]
 struct ListState {
     depth: u64,
-    is_in_text: bool,
+    is_in_string: bool,
     is_escaped: bool,
     /// The outer JSON without whitespace, in which each request is replaced by `0`.
-    around: Vec<u8>,
+    envelope: Vec<u8>,
 }
 
 impl InputReader {
     pub(crate) fn new(dialect: Dialect, endpoint: &str, line_max: usize) -> Self {
-        Self { dialect, endpoint: endpoint.to_owned(), line_max, number: 1, ..Self::default() }
+        Self { dialect, endpoint: endpoint.to_owned(), line_max, line_number: 1, ..Self::default() }
     }
 
     /// Returns whether parsing has stopped, so that the rest of the file cannot change the result.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.is_over
+        self.is_stopped
     }
 
     /// Returns the size of the incomplete line that the reader holds. A line that is over the limit is about to be
     /// dropped.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        if self.is_over { 0 } else { self.line.len() }
+        if self.is_stopped { 0 } else { self.line.len() }
     }
 
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) {
@@ -115,10 +115,10 @@ impl InputReader {
                     "The file is encoded as UTF-16. Save it as UTF-8 and upload it again.".to_owned(),
                 );
             } else if let Some(rest) = bytes.strip_prefix(b"\xef\xbb\xbf") {
-                (bytes, self.position, self.start) = (rest, 3, 3);
+                (bytes, self.position, self.line_start) = (rest, 3, 3);
             }
         }
-        while !bytes.is_empty() && !self.is_over {
+        while !bytes.is_empty() && !self.is_stopped {
             let (read, is_complete) = match self.dialect {
                 Dialect::Openai => self.consume_line(bytes),
                 Dialect::Anthropic => self.consume_list_item(bytes),
@@ -142,11 +142,11 @@ impl InputReader {
         struct List {
             requests: Vec<u8>,
         }
-        if !self.is_over && self.dialect == Dialect::Openai {
+        if !self.is_stopped && self.dialect == Dialect::Openai {
             self.end_line();
-        } else if !self.is_over {
-            let list = serde_json::from_slice::<List>(&self.list.around).ok();
-            if list.is_none_or(|list| list.requests.len() as u64 != self.number - 1) {
+        } else if !self.is_stopped {
+            let list = serde_json::from_slice::<List>(&self.list.envelope).ok();
+            if list.is_none_or(|list| list.requests.len() as u64 != self.line_number - 1) {
                 self.stop_with_error("invalid_request", INVALID_LIST_MESSAGE.to_owned());
             }
         }
@@ -169,27 +169,27 @@ impl InputReader {
     fn consume_list_item(&mut self, bytes: &[u8]) -> (usize, bool) {
         for (at, &byte) in bytes.iter().enumerate() {
             let list = &mut self.list;
-            if self.line.is_empty() && !list.is_in_text && byte == b'{' && list.depth == 2 {
-                self.start = self.position + at as u64;
+            if self.line.is_empty() && !list.is_in_string && byte == b'{' && list.depth == 2 {
+                self.line_start = self.position + at as u64;
                 self.line.push(byte);
-                list.around.push(b'0');
+                list.envelope.push(b'0');
             } else if !self.line.is_empty() {
                 self.line.push(byte);
-            } else if list.is_in_text || !byte.is_ascii_whitespace() {
-                list.around.push(byte);
+            } else if list.is_in_string || !byte.is_ascii_whitespace() {
+                list.envelope.push(byte);
             }
             match byte {
                 _ if list.is_escaped => list.is_escaped = false,
-                b'\\' => list.is_escaped = list.is_in_text,
-                b'"' => list.is_in_text = !list.is_in_text,
-                b'{' | b'[' if !list.is_in_text => list.depth += 1,
-                b'}' | b']' if !list.is_in_text => list.depth = list.depth.saturating_sub(1),
+                b'\\' => list.is_escaped = list.is_in_string,
+                b'"' => list.is_in_string = !list.is_in_string,
+                b'{' | b'[' if !list.is_in_string => list.depth += 1,
+                b'}' | b']' if !list.is_in_string => list.depth = list.depth.saturating_sub(1),
                 _ => {}
             }
             if !self.line.is_empty() && list.depth == 2 {
                 return (at + 1, true);
             }
-            if list.around.len() > ENVELOPE_BYTES_MAX {
+            if list.envelope.len() > ENVELOPE_BYTES_MAX {
                 self.stop_with_error("invalid_request", INVALID_LIST_MESSAGE.to_owned());
                 break;
             }
@@ -211,23 +211,23 @@ impl InputReader {
                     );
                 }
                 Ok(custom_id) => {
-                    self.input.lines.push(NewLine { custom_id, start: self.start, bytes: line.len() as u64 })
+                    self.input.lines.push(NewLine { custom_id, offset: self.line_start, bytes: line.len() as u64 })
                 }
                 Err((code, param, message)) => {
-                    let line = Some(self.number);
+                    let line = Some(self.line_number);
                     let param = param.map(str::to_owned);
                     self.input.problems.push(Problem { code: code.to_owned(), message, line, param });
-                    self.is_over = self.input.problems.len() >= PROBLEMS_MAX;
+                    self.is_stopped = self.input.problems.len() >= PROBLEMS_MAX;
                 }
             }
         }
-        (self.number, self.start) = (self.number + 1, self.position);
+        (self.line_number, self.line_start) = (self.line_number + 1, self.position);
     }
 
     fn stop_with_error(&mut self, code: &str, message: String) {
-        let line = (code != "empty_file" && code != "invalid_request").then_some(self.number);
+        let line = (code != "empty_file" && code != "invalid_request").then_some(self.line_number);
         self.input.problems.push(Problem { code: code.to_owned(), message, line, param: None });
-        self.is_over = true;
+        self.is_stopped = true;
     }
 
     /// Validates a line and returns its `custom_id` as JSON. An error consists of a code, the invalid field and a
@@ -299,7 +299,7 @@ impl InputReader {
         if self.input.models.is_empty() {
             self.input.model.clone_from(&model);
         }
-        self.input.models.entry(model).or_insert(self.number);
+        self.input.models.entry(model).or_insert(self.line_number);
         Ok(as_json)
     }
 }
@@ -317,7 +317,7 @@ mod tests {
             let mut reader = InputReader::new(dialect, "/v1/chat/completions", 200);
             file.as_bytes().chunks(length).for_each(|piece| reader.feed(piece));
             let input = reader.finish();
-            let text = |line: &NewLine| &file[line.start as usize..][..line.bytes as usize];
+            let text = |line: &NewLine| &file[line.offset as usize..][..line.bytes as usize];
             let problems = input.problems.into_iter().map(|problem| (problem.code, problem.line));
             (input.lines.iter().map(text).collect::<Vec<_>>(), problems.collect::<Vec<_>>())
         };

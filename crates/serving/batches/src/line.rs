@@ -59,7 +59,7 @@ pub(crate) async fn run(slot: Arc<LineSlot>, submitter: Arc<BatchSubmitter>) {
     let tries = AssertUnwindSafe(retry_until_result(&slot, &submitter)).catch_unwind();
     let outcome = tokio::select! {
         biased;
-        () = slot.await_release() => Some(Outcome::GivenBack),
+        () = slot.await_release() => Some(Outcome::Released),
         outcome = tries => outcome.ok(),
     };
     let outcome = match outcome {
@@ -76,14 +76,14 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
     let work = &slot.work;
     let mut failures = 0;
     let mut leaderless = None;
-    let route = input::route(&work.batch.terms.endpoint);
+    let route = input::route(&work.batch.params.endpoint);
     loop {
         let mut context = context(slot, route.as_ref());
-        let Ok(target) = provider_batch::target_for(slot) else { return Outcome::Unanswered };
+        let Ok(target) = provider_batch::target_for(slot) else { return Outcome::NoResponse };
         let is_unanswered = Arc::new(AtomicBool::new(false));
         let line = LineAttempt {
             slot: slot.clone(),
-            service: submitter.clone(),
+            submitter: submitter.clone(),
             session: None,
             target,
             checked: CheckedPolicy::default(),
@@ -91,7 +91,7 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
         };
         let outcome = run_attempt(line, route.clone(), &mut context).await;
         if is_unanswered.load(Ordering::Relaxed) {
-            return Outcome::Unanswered;
+            return Outcome::NoResponse;
         }
         let next = match &outcome {
             _ if context.was_charged => NextAction::Keep,
@@ -102,16 +102,16 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
             let response = outcome.unwrap_or_else(|error| api::batches::finish(&work.shared.app, &context, Err(error)));
             return result(slot, &context, response).await;
         }
-        if std::mem::take(&mut slot.state().is_noted) {
-            work.notes.clear_sent(slot.line.number);
+        if std::mem::take(&mut slot.state().is_marked_sent) {
+            work.sent_log.clear_sent(slot.line.number);
         }
-        slot.set_stage(Stage::Asking);
+        slot.set_stage(Stage::Waiting);
         leaderless = leaderless.or_else(|| Some(Instant::now())).filter(|_| next == NextAction::NoLeader);
         match next {
             NextAction::Pause(reason) => pause(slot, reason).await,
             NextAction::NoLeader if leaderless.is_some_and(|since| since.elapsed() > NO_LEADER_TIMEOUT) => {
-                work.state().resting = Some(Instant::now() + NO_LEADER_BACKOFF);
-                return Outcome::GivenBack;
+                work.state().backoff_until = Some(Instant::now() + NO_LEADER_BACKOFF);
+                return Outcome::Released;
             }
             NextAction::NoLeader => sleep(Duration::from_millis(100)).await,
             NextAction::Wait(time) => sleep(time.min(RETRY_DELAY_MAX)).await,
@@ -124,8 +124,8 @@ async fn retry_until_result(slot: &Arc<LineSlot>, submitter: &Arc<BatchSubmitter
 }
 
 fn context(slot: &LineSlot, route: Option<&Route>) -> RequestContext {
-    let arrival = Arrival { id: slot.work.shared.app.ids.next(), at_us: base::clock::boot_us(), client: None };
-    let route = route.cloned().or_else(|| input::route(&slot.work.batch.terms.endpoint));
+    let arrival = Arrival { id: slot.work.shared.app.request_ids.next(), at_us: base::clock::boot_us(), client: None };
+    let route = route.cloned().or_else(|| input::route(&slot.work.batch.params.endpoint));
     RequestContext::new(arrival, route.map_or(dialects::Family::Openai, |route| route.wire.family()))
 }
 
@@ -146,7 +146,7 @@ async fn run_attempt(
             work.changed.notify_one();
         }
         // A line that is already at a provider must reserve its budget, regardless of how much capacity that leaves.
-        if slot.state().remote.is_some() || app.admission.has_headroom(&tenants) {
+        if slot.state().provider_batch_id.is_some() || app.admission.has_headroom(&tenants) {
             break caller;
         }
         sleep(poll_interval).await;
@@ -155,7 +155,7 @@ async fn run_attempt(
     context.caller = Some(caller.clone());
     work.check_scope(&caller)?;
     line.checked = CheckedPolicy::current(app, &caller);
-    if line.target.is_some() && slot.state().remote.is_none() {
+    if line.target.is_some() && slot.state().provider_batch_id.is_none() {
         if caller.regions().is_some() {
             provider_batch::fall_back_to_local(work, "the team is restricted to specific regions").await;
         }
@@ -166,8 +166,9 @@ async fn run_attempt(
     if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {
         app.admission.open_service_pool(&found.pool.label).await;
     }
-    let reserved = app.bodies.memory.reserve(caller.key_id, usize::try_from(slot.line.bytes).unwrap_or(usize::MAX))?;
-    let mut text = work.input.read(slot.line.start, slot.line.bytes).await?;
+    let reserved =
+        app.body_limits.memory.reserve(caller.key_id, usize::try_from(slot.line.bytes).unwrap_or(usize::MAX))?;
+    let mut text = work.input.read(slot.line.offset, slot.line.bytes).await?;
     if let Some(reserved) = reserved {
         text = reserved.attach_to(text);
     }
@@ -189,18 +190,18 @@ fn action_for_response(response: &Response<Body>) -> NextAction {
 
 fn action_for_error(error: &Error) -> NextAction {
     match error {
-        Error::Refused(
+        Error::Rejected(
             Rejection::SessionEnded { .. }
             | Rejection::Tenant { dimension: Dimension::Quota(_), .. }
             | Rejection::NeverFits { dimension: Dimension::Quota(_), .. },
         )
-        | Error::Payer(PayerError::PersonRefused | PayerError::NotMember)
+        | Error::Payer(PayerError::EndUserRejected | PayerError::NotMember)
         | Error::BatchesUnavailable { .. }
         | Error::UpstreamKey
-        | Error::UpstreamWithoutCredit => NextAction::Pause(error.to_string()),
+        | Error::UpstreamOutOfCredit => NextAction::Pause(error.to_string()),
         Error::BadKey => NextAction::Pause("The batch's API key is suspended, revoked or expired.".to_owned()),
-        Error::Refused(Rejection::UpgradePending | Rejection::Unavailable { .. }) => NextAction::NoLeader,
-        Error::Refused(Rejection::QueueTimeout { .. }) => NextAction::Wait(Duration::ZERO),
+        Error::Rejected(Rejection::UpgradePending | Rejection::Unavailable { .. }) => NextAction::NoLeader,
+        Error::Rejected(Rejection::QueueTimeout { .. }) => NextAction::Wait(Duration::ZERO),
         Error::UpstreamClosed => NextAction::Failed,
         Error::UpstreamUnreachable
         | Error::UpstreamToken
@@ -231,7 +232,7 @@ async fn result(slot: &LineSlot, context: &RequestContext, response: Response<Bo
     let id = context.arrival.id;
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_else(|_| {
         status = StatusCode::BAD_GATEWAY;
-        envelope::text(&Error::UpstreamCut, context.family, id).into()
+        envelope::text(&Error::UpstreamInterrupted, context.family, id).into()
     });
     let booked = slot.state().totals;
     let bytes = slot.line.bytes;
@@ -247,7 +248,7 @@ async fn result(slot: &LineSlot, context: &RequestContext, response: Response<Bo
 #[derive(Debug)]
 struct LineAttempt {
     slot: Arc<LineSlot>,
-    service: Arc<BatchSubmitter>,
+    submitter: Arc<BatchSubmitter>,
     session: Option<Session>,
     /// The target whose batch API serves the line, if any.
     target: Option<Arc<Target>>,
@@ -265,9 +266,9 @@ impl LineAttempt {
             return false;
         }
         // If the database write outlasts the admission, the line is admitted again and can then be sent immediately.
-        let is_marked_sent = slot.state().is_noted;
-        let is_marked_sent = is_marked_sent || work.notes.mark_sent(slot.line.number).await;
-        slot.state().is_noted = is_marked_sent;
+        let is_marked_sent = slot.state().is_marked_sent;
+        let is_marked_sent = is_marked_sent || work.sent_log.mark_sent(slot.line.number).await;
+        slot.state().is_marked_sent = is_marked_sent;
         is_marked_sent
     }
 }
@@ -301,27 +302,34 @@ impl BatchLine for LineAttempt {
                 return self.may_send().await.then_some(None).ok_or(Error::Draining);
             };
             let result =
-                self.service.submit_and_wait(&self.slot, (target, &self.checked), (path, body.to_bytes())).await;
-            self.is_unanswered.store(matches!(result, ServiceResult::Unanswered), Ordering::Relaxed);
+                self.submitter.submit_and_wait(&self.slot, (target, &self.checked), (path, body.to_bytes())).await;
+            self.is_unanswered.store(matches!(result, ServiceResult::NoResponse), Ordering::Relaxed);
             self.slot.set_stage(Stage::Running);
             match result {
-                ServiceResult::Answered(response) => Ok(Some(response)),
-                ServiceResult::Unanswered | ServiceResult::PolicyChanged => Err(Error::Draining),
+                ServiceResult::Response(response) => Ok(Some(response)),
+                ServiceResult::NoResponse | ServiceResult::PolicyChanged => Err(Error::Draining),
             }
         })
     }
 
     fn on_usage_recorded(&self, recorded: &RecordedUsage<'_>) {
-        let RecordedUsage { usage, cost_nano_usd: cost, price, cache_write_percent, took_us } = *recorded;
+        let RecordedUsage { usage, cost_nano_usd: cost, price, cache_write_percent, duration_us: took_us } = *recorded;
         let costs_as = |billed_as| {
             let cost_of = |usage: Usage| price.charge(&Usage { billed_as, ..usage }, cache_write_percent).cost_nano_usd;
-            let Usage { prompt, cached, cache_written, cache_written_long, repeated_at_percent, .. } = *usage;
+            let Usage {
+                prompt,
+                cached,
+                cache_written,
+                cache_written_long,
+                cache_hit_price_percent: repeated_at_percent,
+                ..
+            } = *usage;
             let prompts = cost_of(Usage {
                 prompt,
                 cached,
                 cache_written,
                 cache_written_long,
-                repeated_at_percent,
+                cache_hit_price_percent: repeated_at_percent,
                 ..Usage::default()
             });
             Costs { prompts, answers: cost_of(usage.clone()).saturating_sub(prompts) }

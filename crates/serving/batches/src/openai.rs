@@ -35,7 +35,7 @@ struct Expiry {
 pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Response<Body>, Error> {
     let shared = &request.shared;
     let chunks: Vec<_> =
-        stream_large_body(&shared.app.bodies, BODY_MAX, (&request.head.headers, body), Arc::default())?
+        stream_large_body(&shared.app.body_limits, BODY_MAX, (&request.head.headers, body), Arc::default())?
             .try_collect()
             .await?;
     let params: CreateBatchRequest = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
@@ -78,13 +78,13 @@ pub(crate) async fn create(request: &BatchApiRequest, body: Body) -> Result<Resp
             "This file contains batch results, not requests. Set `input_file_id` to an uploaded input file.",
         ));
     }
-    let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.bodies.bytes_max);
+    let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.body_limits.bytes_max);
     let terms = BatchParams { endpoint, window, metadata: params.metadata, results_kept_us, ..BatchParams::default() };
     let batch = create::prepare(request, Dialect::Openai, &route, terms, window_us).await?;
-    let mut buffer = shared.app.bodies.memory.buffer_reservation(request.caller.key_id);
+    let mut buffer = shared.app.body_limits.memory.buffer_reservation(request.caller.key_id);
     for number in 0..file.bytes.div_ceil(CHUNK_BYTES as u64) {
         if !reader.is_stopped() {
-            reader = create::feed(reader, shared.pieces.get(file.id, number).await?).await?;
+            reader = create::feed(reader, shared.chunks.get(file.id, number).await?).await?;
             buffer.fill_to(reader.buffered_bytes())?;
         }
     }
@@ -107,7 +107,7 @@ pub(crate) async fn cancel(request: &BatchApiRequest) -> Result<Response<Body>, 
 }
 
 fn to_json(batch: &Batch) -> Value {
-    let terms = &batch.terms;
+    let terms = &batch.params;
     let progress = &batch.progress;
     let totals = &batch.progress.totals;
     let status = batch.status();

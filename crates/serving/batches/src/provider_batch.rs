@@ -63,8 +63,8 @@ pub(crate) fn eligible_target(
     let is_possible = shared.config.provider_services
         && target.may_have_batch_service()
         && found.pool.replicas.is_none()
-        && input::route(&batch.terms.endpoint)?.kind.is_none()
-        && batch.terms.expires_at - batch.created_at >= WINDOW_US_MIN
+        && input::route(&batch.params.endpoint)?.kind.is_none()
+        && batch.params.expires_at - batch.created_at >= WINDOW_US_MIN
         // The lines would occupy all concurrency slots for hours, and the region in which a batch API runs is unknown.
         && tenants.iter().all(|limits| limits.concurrent.is_none())
         && caller.regions().is_none();
@@ -74,8 +74,8 @@ pub(crate) fn eligible_target(
 /// Returns whether unfinished lines must be recalled from the provider now, given that running them locally takes at
 /// most `local_us`. The provider gets at least half of the window.
 pub(crate) fn should_recall_lines(batch: &Batch, now: u64, local_us: u64) -> bool {
-    let window = batch.terms.expires_at - batch.created_at;
-    now + local_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
+    let window = batch.params.expires_at - batch.created_at;
+    now + local_us.saturating_add(HOUR_US).min(window / 2) >= batch.params.expires_at
 }
 
 /// The error for a line whose batch API target no longer exists.
@@ -87,10 +87,10 @@ pub(crate) struct TargetGone;
 /// The gateway runs the first lines of a long batch itself, as the sample for the cost estimate.
 pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetGone> {
     let work = &slot.work;
-    let is_at_provider = slot.state().remote.is_some();
+    let is_at_provider = slot.state().provider_batch_id.is_some();
     let progress = work.progress.borrow();
-    let is_sample = slot.line.number < SAMPLE_LINES && work.batch.terms.lines > SAMPLE_LINES;
-    if !is_at_provider && (is_sample || slot.line.remote.is_some() || progress.service_in_use().is_none()) {
+    let is_sample = slot.line.number < SAMPLE_LINES && work.batch.params.lines > SAMPLE_LINES;
+    if !is_at_provider && (is_sample || slot.line.remote_batch_id.is_some() || progress.service_in_use().is_none()) {
         return Ok(None);
     }
     let found = work.shared.app.pools.find(&work.batch.model).ok_or(TargetGone)?;
@@ -104,9 +104,9 @@ type PendingResponses = WeakShared<BoxFuture<'static, Arc<LineResponses>>>;
 /// One worker's submissions to a provider's batch API.
 #[derive(Default)]
 pub(crate) struct BatchSubmitter {
-    gathered: Mutex<Vec<QueuedLine>>,
+    queued: Mutex<Vec<QueuedLine>>,
     /// The pending responses of each batch at the provider, kept as long as a line is waiting for them.
-    awaited: Mutex<HashMap<String, PendingResponses>>,
+    pending: Mutex<HashMap<String, PendingResponses>>,
 }
 
 impl fmt::Debug for BatchSubmitter {
@@ -139,9 +139,9 @@ impl CheckedPolicy {
 
 /// The result of offering a line to a provider's batch service.
 pub(crate) enum ServiceResult {
-    Answered(Response<Bytes>),
+    Response(Response<Bytes>),
     /// The line has to be sent as an ordinary request.
-    Unanswered,
+    NoResponse,
     /// The line was not submitted, and has to go through the pipeline again.
     PolicyChanged,
 }
@@ -154,7 +154,7 @@ struct QueuedLine {
     body: Bytes,
     /// Receives a value if the policy has changed. The sender is dropped once the line has been submitted or will not
     /// be submitted.
-    over: oneshot::Sender<()>,
+    policy_changed: oneshot::Sender<()>,
 }
 
 impl BatchSubmitter {
@@ -165,7 +165,7 @@ impl BatchSubmitter {
         (target, checked): (&Arc<Target>, &CheckedPolicy),
         (path, body): (&str, Bytes),
     ) -> ServiceResult {
-        if slot.state().remote.is_none() {
+        if slot.state().provider_batch_id.is_none() {
             let (over, is_over) = oneshot::channel();
             slot.set_stage(Stage::Gathering);
             self.enqueue(QueuedLine {
@@ -174,21 +174,21 @@ impl BatchSubmitter {
                 slot: slot.clone(),
                 path: path.to_owned(),
                 body,
-                over,
+                policy_changed: over,
             });
             if is_over.await.is_ok() {
                 return ServiceResult::PolicyChanged;
             }
         }
-        self.await_response(slot, target).await.map_or(ServiceResult::Unanswered, ServiceResult::Answered)
+        self.await_response(slot, target).await.map_or(ServiceResult::NoResponse, ServiceResult::Response)
     }
 
     /// Waits for the provider's response to a submitted line.
     async fn await_response(&self, slot: &LineSlot, target: &Arc<Target>) -> Option<Response<Bytes>> {
-        let id = slot.state().remote.clone()?;
-        slot.set_stage(Stage::AtService);
+        let id = slot.state().provider_batch_id.clone()?;
+        slot.set_stage(Stage::AtProvider);
         let responses = {
-            let mut awaited = self.awaited.lock();
+            let mut awaited = self.pending.lock();
             awaited.get(&id).and_then(WeakShared::upgrade).unwrap_or_else(|| {
                 let responses = await_end(slot.work.clone(), target.clone(), id.clone()).boxed().shared();
                 awaited.retain(|_, known| known.upgrade().is_some());
@@ -205,7 +205,7 @@ impl BatchSubmitter {
 
     fn enqueue(self: &Arc<Self>, line: QueuedLine) {
         let work = line.slot.work.clone();
-        let mut gathered = self.gathered.lock();
+        let mut gathered = self.queued.lock();
         if gathered.is_empty() {
             tokio::spawn(self.clone().submit_all(work));
         }
@@ -216,17 +216,17 @@ impl BatchSubmitter {
         let mut before = 0;
         for _ in 0..SUBMIT_WAITS_MAX {
             sleep(SUBMIT_IDLE_TIME).await;
-            if std::mem::replace(&mut before, self.gathered.lock().len()) == before {
+            if std::mem::replace(&mut before, self.queued.lock().len()) == before {
                 break;
             }
         }
-        let gathered = std::mem::take(&mut *self.gathered.lock());
+        let gathered = std::mem::take(&mut *self.queued.lock());
         let current = work.caller().await.ok().map(|caller| CheckedPolicy::current(&work.shared.app, &caller));
         let (gathered, outdated): (Vec<_>, Vec<_>) =
             gathered.into_iter().partition(|line| current.as_ref() == Some(&line.checked));
         for line in outdated {
             // A line that was released is no longer listening.
-            let _ = line.over.send(());
+            let _ = line.policy_changed.send(());
         }
         let Some(target) = gathered.last().map(|line| line.target.clone()) else { return };
         let mut by_path: BTreeMap<String, Vec<QueuedLine>> = BTreeMap::new();
@@ -251,7 +251,7 @@ async fn submit(work: &BatchWork, target: &Target, path: &str, lines: Vec<Queued
     while work.shared.store.set_remote_id(work.batch.id, &numbers, &id).await.is_err() {
         sleep(SUBMIT_IDLE_TIME).await;
     }
-    lines.iter().for_each(|line| line.slot.state().remote = Some(id.clone()));
+    lines.iter().for_each(|line| line.slot.state().provider_batch_id = Some(id.clone()));
 }
 
 /// Stops using the provider's batch API, so that the gateway runs the remaining lines itself.
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn lines_are_recalled_in_time_to_run_locally_but_never_in_the_first_half() {
         let batch =
-            Batch { terms: BatchParams { expires_at: 24 * HOUR_US, ..BatchParams::default() }, ..Batch::default() };
+            Batch { params: BatchParams { expires_at: 24 * HOUR_US, ..BatchParams::default() }, ..Batch::default() };
         let back_at = |here: u64| (0..24).find(|hour| should_recall_lines(&batch, hour * HOUR_US, here * HOUR_US));
         assert_eq!([0, 3, 100].map(back_at), [Some(23), Some(20), Some(12)]);
     }

@@ -74,10 +74,10 @@ fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
 /// Formats a complete result line, and returns whether it belongs in the error file. Anthropic's format has only one
 /// file.
 fn format_line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
-    let StoredResult { number, custom_id, written } = result;
-    let is_error = !matches!(written, StoredOutcome::Answer(_)) && batch.dialect == Dialect::Openai;
+    let StoredResult { number, custom_id, outcome: written } = result;
+    let is_error = !matches!(written, StoredOutcome::Response(_)) && batch.dialect == Dialect::Openai;
     let rest = match written {
-        StoredOutcome::Answer(text) | StoredOutcome::Error(text) => text,
+        StoredOutcome::Response(text) | StoredOutcome::Error(text) => text,
         other => format_no_response(batch, other == StoredOutcome::Lost),
     };
     let ids = match batch.dialect {
@@ -93,7 +93,7 @@ fn format_line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
 /// concurrently, only one node's files are kept.
 pub(crate) async fn write(shared: &Arc<BatchContext>, batch: &Batch) -> jobs::Outcome {
     let (mut writers, mut next): ([Option<Writer>; 2], u64) = ([None, None], 0);
-    while next < batch.terms.lines {
+    while next < batch.params.lines {
         let results = shared.store.results(batch.id, next).await?;
         // Another node has finished the batch.
         let Some(last) = results.last() else { return Ok(()) };
@@ -115,7 +115,7 @@ pub(crate) async fn write(shared: &Arc<BatchContext>, batch: &Batch) -> jobs::Ou
         file.purpose =
             if batch.dialect == Dialect::Openai { files::OUTPUT_PURPOSE } else { files::MESSAGES_PURPOSE }.to_owned();
         file.filename = format!("{}_{name}.jsonl", batch.name());
-        file.expires_at = file.created_at + batch.terms.results_kept_us;
+        file.expires_at = file.created_at + batch.params.results_kept_us;
     }
     // Keep the files first, because they might belong to the batch if the outcome of the next step is unknown.
     let written = writers.map(|writer| writer.map(Writer::persist));
@@ -140,16 +140,18 @@ mod tests {
     fn every_result_is_one_json_line_for_any_response() {
         for dialect in [Dialect::Openai, Dialect::Anthropic] {
             let mut batch = Batch { dialect, ..Batch::default() };
-            batch.progress.close(EndReason::Expired, 1);
+            batch.progress.stop_new_lines(EndReason::Expired, 1);
             let reply = |status, body: &[u8]| format_response(dialect, status, RequestId([1; 16]), body);
             for written in [
-                StoredOutcome::Answer(reply(200, b"{\r\n  \"text\": \"a\\nb\"\n}\n")),
+                StoredOutcome::Response(reply(200, b"{\r\n  \"text\": \"a\\nb\"\n}\n")),
                 StoredOutcome::Error(reply(502, b"<html>\n\"bad\" \xff gateway")),
                 StoredOutcome::Lost,
-                StoredOutcome::Nothing,
+                StoredOutcome::NotRun,
             ] {
-                let (text, _) =
-                    format_line(&batch, StoredResult { number: 0, custom_id: r#""a\"b""#.to_owned(), written });
+                let (text, _) = format_line(
+                    &batch,
+                    StoredResult { number: 0, custom_id: r#""a\"b""#.to_owned(), outcome: written },
+                );
                 assert_eq!(memchr::memchr(b'\n', &text), Some(text.len() - 1));
                 assert_eq!(serde_json::from_slice::<Value>(&text).unwrap()["custom_id"], "a\"b");
             }

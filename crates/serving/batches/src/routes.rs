@@ -75,6 +75,6 @@ async fn serve(
         Ok(batch_request) => handler(&batch_request, body).await,
         Err(error) => Err(error),
     };
-    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
+    context.external_us += base::clock::boot_us().saturating_sub(started_us);
     api::batches::finish(&app, &context, outcome)
 }

@@ -23,7 +23,7 @@ pub(crate) struct BatchContext {
     pub(crate) app: Arc<App>,
     pub(crate) config: gateway_config::Batches,
     pub(crate) store: BatchStore,
-    pub(crate) pieces: Arc<ChunkStore>,
+    pub(crate) chunks: Arc<ChunkStore>,
     pub(crate) node: u64,
     /// A number that distinguishes this process from other runs of the same node.
     pub(crate) process: u64,
@@ -50,12 +50,12 @@ impl BatchContext {
         // The value is set only once, at startup, so this cannot fail.
         let _ = app.batch_peer.set(chunk_store.clone());
         let store = BatchStore::new(app.identity.clone());
-        let process = unique_number(app.ids.next().0);
+        let process = unique_number(app.request_ids.next().0);
         Ok(Self {
             app,
             config: config.batches.clone(),
             store,
-            pieces: chunk_store,
+            chunks: chunk_store,
             node,
             process,
             sweep: Notify::new(),
@@ -64,7 +64,7 @@ impl BatchContext {
 
     /// Returns a unique worker number.
     pub(crate) fn worker_number(&self) -> u64 {
-        unique_number(self.app.ids.next().0)
+        unique_number(self.app.request_ids.next().0)
     }
 
     /// Returns the maximum retention time for files and finished batches.
@@ -87,7 +87,7 @@ pub(crate) fn now() -> u64 {
 #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
 pub(crate) fn database_error(cause: sqlx::Error) -> Error {
     tracing::warn!(%cause, "files and batches are unavailable");
-    Error::BatchesUnavailable { why: "the database is not responding" }
+    Error::BatchesUnavailable { reason: "the database is not responding" }
 }
 
 /// Runs CPU-intensive work on the blocking pool, off the threads that serve requests.

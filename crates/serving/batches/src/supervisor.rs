@@ -41,7 +41,7 @@ struct Supervisor {
 
 struct Worker {
     task: JoinHandle<()>,
-    leaving: CancellationToken,
+    stopping: CancellationToken,
     /// Whether the worker counts toward [`ENDING_MAX`] instead of [`RUNNING_MAX`].
     is_ending: bool,
 }
@@ -56,7 +56,7 @@ impl Supervisor {
                     reporter.report(&self.poll().await);
                 }
                 let pause = if self.workers.is_empty() { IDLE_POLL_INTERVAL } else { BUSY_POLL_INTERVAL };
-                let _ = tokio::time::timeout(pause, self.shared.pieces.news.notified()).await;
+                let _ = tokio::time::timeout(pause, self.shared.chunks.batch_created.notified()).await;
             }
         };
         stop.run_until_cancelled(polling).await;
@@ -76,7 +76,7 @@ impl Supervisor {
         self.cursor = cursor;
         let now = now();
         for batch in page {
-            let is_over = batch.progress.ending.is_some() || now >= batch.terms.expires_at;
+            let is_over = batch.progress.ending.is_some() || now >= batch.params.expires_at;
             if is_over && !self.workers.contains_key(&batch.id) && self.count(true) < ENDING_MAX {
                 self.start_worker(batch, true);
             }
@@ -98,7 +98,7 @@ impl Supervisor {
             if self.count(false) < RUNNING_MAX {
                 self.start_worker(batch, false);
             } else if let Some(id) = displaced.pop() {
-                self.workers[&id].leaving.cancel();
+                self.workers[&id].stopping.cancel();
             }
         }
     }
@@ -115,6 +115,6 @@ impl Supervisor {
         let task = self.shared.app.jobs().supervise(job, state, |(shared, batch, stopping), reporter| {
             Box::pin(worker::run(shared.clone(), batch.clone(), stopping.child_token(), reporter))
         });
-        self.workers.insert(id, Worker { task, leaving: stopping, is_ending });
+        self.workers.insert(id, Worker { task, stopping, is_ending });
     }
 }

@@ -34,11 +34,11 @@ async fn run(shared: &BatchContext, reporter: &Reporter) {
             reporter.report(&purged);
             is_purged = purged.is_ok();
         }
-        if is_purged && !shared.pieces.local_files().await.is_empty() {
-            let present = shared.pieces.reachable_peers().await;
+        if is_purged && !shared.chunks.local_files().await.is_empty() {
+            let present = shared.chunks.reachable_peers().await;
             // Wait until the set of peers is stable, because a node that only restarts is back by the next round.
             let is_due = present == before && !present.is_empty() && (present != repaired || is_thorough);
-            if is_due && drop_purged(shared).await.is_ok() && shared.pieces.repair_copies().await {
+            if is_due && drop_purged(shared).await.is_ok() && shared.chunks.repair_copies().await {
                 repaired.clone_from(&present);
             }
             if present != before {
@@ -57,7 +57,7 @@ async fn purge(shared: &BatchContext, is_thorough: bool) -> Outcome {
             break;
         }
         for (file, bytes) in ended {
-            shared.pieces.purge(file, bytes).await?;
+            shared.chunks.purge(file, bytes).await?;
             shared.store.mark_purged(file, now()).await?;
         }
     }
@@ -71,14 +71,14 @@ async fn purge(shared: &BatchContext, is_thorough: bool) -> Outcome {
 
 /// Deletes local files whose purge this node missed, and files that exceed the maximum lifetime.
 async fn drop_purged(shared: &BatchContext) -> Outcome {
-    let here = shared.pieces.local_files().await;
+    let here = shared.chunks.local_files().await;
     let mut gone: Vec<Id> =
         here.iter().copied().filter(|file| created_at_us(file) + file_lifetime_us(shared) < now()).collect();
     for files in here.chunks(QUERY_FILES_MAX) {
         gone.extend(shared.store.purged_among(files).await?);
     }
     for file in gone {
-        shared.pieces.remove_local(file).await;
+        shared.chunks.remove_local(file).await;
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ const WAIT_MS: &str = "60000";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The line is waiting for capacity, budget or its next attempt.
-    Asking,
+    Waiting,
     /// The line is being sent, or its usage is being recorded.
     Running,
     /// The line has reserved its budget, and is waiting for other lines to be submitted to a batch API with it.
@@ -38,9 +38,9 @@ pub(crate) enum Stage {
     /// The line is being submitted to the provider's batch API.
     Submitting,
     /// The line is at the provider's batch API.
-    AtService,
+    AtProvider,
     /// This worker is done with the line.
-    Gone,
+    Done,
 }
 
 /// The outcome of a line on this worker.
@@ -48,9 +48,9 @@ pub(crate) enum Stage {
 pub(crate) enum Outcome {
     Result(Box<LineResult>),
     /// The line was released, and the next worker that claims it continues it.
-    GivenBack,
+    Released,
     /// The provider's batch API returned no response for the line.
-    Unanswered,
+    NoResponse,
 }
 
 #[derive(Debug)]
@@ -64,9 +64,9 @@ pub(crate) struct BatchWork {
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
-    pub(crate) notes: SentLog,
+    pub(crate) sent_log: SentLog,
     /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `stopping` implies.
-    pub(crate) leaving: CancellationToken,
+    pub(crate) stopping: CancellationToken,
     pub(crate) closing: CancellationToken,
     /// Signals that another line might be able to start.
     pub(crate) changed: Notify,
@@ -81,18 +81,18 @@ pub(crate) struct State {
     /// The lines that have been claimed but have not started.
     pub(crate) ready: VecDeque<Line>,
     /// All lines that the database has assigned to this worker.
-    pub(crate) held: BTreeSet<u64>,
+    pub(crate) assigned: BTreeSet<u64>,
     /// The updates for the next turn.
     pub(crate) report: Report,
     /// The number of lines in each stage. `bytes` is the total size of these lines.
-    pub(crate) stages: [u64; Stage::Gone as usize],
+    pub(crate) stages: [u64; Stage::Done as usize],
     pub(crate) bytes: u64,
     /// The number of lines that have started since the last turn.
     pub(crate) started: u64,
     /// The start time of the last turn that the database accepted.
-    pub(crate) confirmed: Option<Instant>,
+    pub(crate) confirmed_at: Option<Instant>,
     /// The time until which the worker claims no lines, because this node cannot admit any.
-    pub(crate) resting: Option<Instant>,
+    pub(crate) backoff_until: Option<Instant>,
     pub(crate) is_paused: bool,
     /// The limits of the batch's caller, once a line has looked them up.
     pub(crate) tenants: Option<Tenants>,
@@ -104,13 +104,13 @@ impl State {
     }
 
     pub(crate) fn is_confirmed(&self) -> bool {
-        self.confirmed.is_some_and(|at| at.elapsed() < LEASE)
+        self.confirmed_at.is_some_and(|at| at.elapsed() < LEASE)
     }
 }
 
 impl BatchWork {
     pub(crate) fn new(shared: Arc<BatchContext>, batch: Batch, sent_log: SentLog, stopping: CancellationToken) -> Self {
-        let inherited = batch.terms.headers.iter().filter_map(|(name, value)| {
+        let inherited = batch.params.headers.iter().filter_map(|(name, value)| {
             Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value.as_bytes()).ok()?))
         });
         let mut headers: HeaderMap = inherited.collect();
@@ -118,7 +118,7 @@ impl BatchWork {
         headers.insert("x-tokligence-timeout-ms", HeaderValue::from_static(WAIT_MS));
         Self {
             number: shared.worker_number(),
-            input: Reader::new(shared.pieces.clone(), batch.input_file),
+            input: Reader::new(shared.chunks.clone(), batch.input_file),
             progress: watch::Sender::new(batch.progress.clone()),
             closing: stopping.child_token(),
             changed: Notify::new(),
@@ -128,8 +128,8 @@ impl BatchWork {
             shared,
             batch,
             headers,
-            notes: sent_log,
-            leaving: stopping,
+            sent_log,
+            stopping,
         }
     }
 
@@ -162,7 +162,7 @@ impl BatchWork {
 
     /// Checks that the caller's key may use the batch's endpoint.
     pub(crate) fn check_scope(&self, caller: &Caller) -> Result<(), Error> {
-        let group = RouteGroup::for_route(&crate::input::route(&self.batch.terms.endpoint).ok_or(Error::Internal)?);
+        let group = RouteGroup::for_route(&crate::input::route(&self.batch.params.endpoint).ok_or(Error::Internal)?);
         if caller.scopes.allows(group) { Ok(()) } else { Err(Error::RouteNotAllowed { group: group.as_str() }) }
     }
 
@@ -202,9 +202,9 @@ pub(crate) struct LineSlot {
 pub(crate) struct LineSlotState {
     stage: Stage,
     /// The ID of the provider's batch that contains the line.
-    pub(crate) remote: Option<String>,
+    pub(crate) provider_batch_id: Option<String>,
     /// Whether the database has recorded the line as sent.
-    pub(crate) is_noted: bool,
+    pub(crate) is_marked_sent: bool,
     pub(crate) probe: Option<OwnedMutexGuard<()>>,
     /// The usage and cost that were recorded for the line's attempts.
     pub(crate) totals: store::batches::Totals,
@@ -213,11 +213,16 @@ pub(crate) struct LineSlotState {
 impl LineSlot {
     /// Starts a line in the `Waiting` stage. `state` must be the locked state of `work`.
     pub(crate) fn start(work: &Arc<BatchWork>, state: &mut State, line: Line) -> Arc<Self> {
-        state.stages[Stage::Asking as usize] += 1;
+        state.stages[Stage::Waiting as usize] += 1;
         (state.bytes, state.started) = (state.bytes + line.bytes, state.started + 1);
-        let remote = line.remote.clone().filter(|remote| !remote.is_empty());
-        let slot_state =
-            LineSlotState { stage: Stage::Asking, remote, is_noted: false, probe: None, totals: Default::default() };
+        let remote = line.remote_batch_id.clone().filter(|remote| !remote.is_empty());
+        let slot_state = LineSlotState {
+            stage: Stage::Waiting,
+            provider_batch_id: remote,
+            is_marked_sent: false,
+            probe: None,
+            totals: Default::default(),
+        };
         Arc::new(Self { work: work.clone(), line, state: Mutex::new(slot_state) })
     }
 
@@ -232,7 +237,7 @@ impl LineSlot {
 
     fn set_stage_if(&self, stage: Stage, may: impl FnOnce(&LineSlotState) -> bool) -> bool {
         let mut slot_state = self.state();
-        if slot_state.stage == Stage::Gone || !may(&slot_state) {
+        if slot_state.stage == Stage::Done || !may(&slot_state) {
             return false;
         }
         let mut state = self.work.state();
@@ -251,16 +256,16 @@ impl LineSlot {
     pub(crate) async fn await_release(&self) {
         self.work.closing.cancelled().await;
         loop {
-            let is_leaving = self.work.leaving.is_cancelled();
+            let is_leaving = self.work.stopping.is_cancelled();
             let may = |slot_state: &LineSlotState| {
                 !matches!(slot_state.stage, Stage::Running | Stage::Submitting)
-                    && (is_leaving || slot_state.remote.is_none())
+                    && (is_leaving || slot_state.provider_batch_id.is_none())
             };
-            if self.set_stage_if(Stage::Gone, may) {
+            if self.set_stage_if(Stage::Done, may) {
                 return;
             }
-            if self.state().remote.is_some() {
-                self.work.leaving.cancelled().await;
+            if self.state().provider_batch_id.is_some() {
+                self.work.stopping.cancelled().await;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -273,11 +278,11 @@ impl LineSlot {
             state.bytes -= self.line.bytes;
             match outcome {
                 Outcome::Result(result) => state.report.results.push(*result),
-                Outcome::GivenBack => state.report.given_back.push(self.line.number),
-                Outcome::Unanswered => state.report.unanswered.push(self.line.number),
+                Outcome::Released => state.report.released_lines.push(self.line.number),
+                Outcome::NoResponse => state.report.lines_without_response.push(self.line.number),
             }
         }
-        self.set_stage(Stage::Gone);
+        self.set_stage(Stage::Done);
         self.work.changed.notify_one();
     }
 }

@@ -35,7 +35,7 @@ pub(crate) async fn run(shared: Arc<BatchContext>, batch: Batch, stopping: Cance
     let work = Arc::new(BatchWork::new(shared, batch, SentLog(sent_log), stopping));
     let noting = sent_log::write(&work.shared.store, (work.batch.id, work.number), noted);
     let beside = async { tokio::join!(start_lines(&work), noting, coordinator::run(&work)) };
-    tokio::join!(run_sync_loop(&work, reporter), work.leaving.run_until_cancelled(beside));
+    tokio::join!(run_sync_loop(&work, reporter), work.stopping.run_until_cancelled(beside));
 }
 
 async fn start_lines(work: &Arc<BatchWork>) {
@@ -61,7 +61,7 @@ fn start_next_line(work: &Arc<BatchWork>, running_max: u64) -> Option<Arc<LineSl
     let rejects = |limits: &TenantLimits| limits.concurrent.is_some() || limits.requests.or(limits.tokens).is_some();
     let waiting_max =
         if state.tenants.as_ref().is_none_or(|all| all.iter().any(rejects)) { 1 } else { QUEUED_LINES_MAX };
-    let waiting = state.lines_in_stage(Stage::Asking);
+    let waiting = state.lines_in_stage(Stage::Waiting);
     let running = state.lines_in_stage(Stage::Running);
     let has_room = state.is_confirmed()
         && waiting < waiting_max
@@ -81,24 +81,24 @@ async fn run_sync_loop(work: &BatchWork, reporter: &Reporter) {
     let mut is_unsure = false;
     loop {
         if let Some(report) = build_report(work, got_lines, last.elapsed() >= IDLE_SYNC_INTERVAL) {
-            let holds = is_unsure.then(|| work.state().held.clone());
-            let report = Report { joins, holds, ..report };
+            let holds = is_unsure.then(|| work.state().assigned.clone());
+            let report = Report { joining_worker: joins, held_lines: holds, ..report };
             last = Instant::now();
             let turn = store.apply_report(work.batch.id, &report).await;
             reporter.report(&turn);
             match turn {
-                Ok(_) if report.leaves => return,
+                Ok(_) if report.is_leaving => return,
                 Ok(Some(turn)) => {
-                    (joins, got_lines, is_unsure) = (None, !turn.taken.is_empty(), false);
+                    (joins, got_lines, is_unsure) = (None, !turn.claimed_lines.is_empty(), false);
                     apply_sync_result(work, &report, turn, last);
                 }
-                Ok(None) => return work.leaving.cancel(),
+                Ok(None) => return work.stopping.cancel(),
                 Err(cause) => {
                     if !std::mem::replace(&mut is_unsure, true) {
                         tracing::warn!(batch = work.batch.name(), %cause, "a batch is waiting for the database to become available");
                     }
                     // A worker without unsaved results can exit without losing anything.
-                    if report.leaves && report.results.is_empty() && work.shared.app.is_draining() {
+                    if report.is_leaving && report.results.is_empty() && work.shared.app.is_draining() {
                         return;
                     }
                     requeue_report(&mut work.state(), report);
@@ -114,27 +114,34 @@ async fn run_sync_loop(work: &BatchWork, reporter: &Reporter) {
 fn build_report(work: &BatchWork, got_lines: bool, is_due: bool) -> Option<Report> {
     let is_judged = work.progress.borrow().is_judged;
     let mut state = work.state();
-    let is_away = work.leaving.is_cancelled() || state.resting.is_some_and(|until| Instant::now() < until);
+    let is_away = work.stopping.is_cancelled() || state.backoff_until.is_some_and(|until| Instant::now() < until);
     if is_away || work.closing.is_cancelled() {
         let State { ready, report, .. } = &mut *state;
         ready.retain(|line| {
-            let stays = !is_away && line.remote.as_ref().is_some_and(|remote| !remote.is_empty());
-            report.given_back.extend((!stays).then_some(line.number));
+            let stays = !is_away && line.remote_batch_id.as_ref().is_some_and(|remote| !remote.is_empty());
+            report.released_lines.extend((!stays).then_some(line.number));
             stays
         });
     }
     // Claim enough lines for a turn that takes three times as long as the last turn.
     let wanted =
         if is_away { 0 } else { (QUEUED_LINES_MAX + 3 * state.started).saturating_sub(state.ready.len() as u64) };
-    let leaves = work.leaving.is_cancelled() && state.stages.iter().all(|count| *count == 0) && state.bytes == 0;
-    let Report { results, given_back, unanswered, paused, .. } = &state.report;
+    let leaves = work.stopping.is_cancelled() && state.stages.iter().all(|count| *count == 0) && state.bytes == 0;
+    let Report { results, released_lines: given_back, lines_without_response: unanswered, paused, .. } = &state.report;
     let has_news = !results.is_empty() || !given_back.is_empty() || !unanswered.is_empty() || paused.is_some();
     if !(is_due || has_news || leaves || got_lines && wanted > 0) {
         return None;
     }
     state.started = 0;
     let before = if is_judged { u64::MAX } else { SAMPLE_LINES };
-    Some(Report { worker: work.number, wanted, before, leaves, now: now(), ..std::mem::take(&mut state.report) })
+    Some(Report {
+        worker: work.number,
+        claim_count: wanted,
+        claim_before: before,
+        is_leaving: leaves,
+        now: now(),
+        ..std::mem::take(&mut state.report)
+    })
 }
 
 fn apply_sync_result(work: &BatchWork, report: &Report, assignment: WorkAssignment, started_at: Instant) {
@@ -143,15 +150,15 @@ fn apply_sync_result(work: &BatchWork, report: &Report, assignment: WorkAssignme
     {
         let mut state = work.state();
         let results = report.results.iter().map(|result| &result.number);
-        for number in results.chain(&report.given_back).chain(&report.unanswered) {
-            state.held.remove(number);
+        for number in results.chain(&report.released_lines).chain(&report.lines_without_response) {
+            state.assigned.remove(number);
         }
-        state.held.extend(assignment.taken.iter().map(|line| line.number));
-        state.ready.extend(assignment.taken);
-        state.confirmed = (is_known && progress.finalizing_at.is_none()).then_some(started_at);
+        state.assigned.extend(assignment.claimed_lines.iter().map(|line| line.number));
+        state.ready.extend(assignment.claimed_lines);
+        state.confirmed_at = (is_known && progress.finalizing_at.is_none()).then_some(started_at);
     }
     if !is_known {
-        work.leaving.cancel();
+        work.stopping.cancel();
     } else if progress.ending.is_some() || progress.finalizing_at.is_some() {
         work.closing.cancel();
     }
@@ -162,7 +169,7 @@ fn apply_sync_result(work: &BatchWork, report: &Report, assignment: WorkAssignme
 /// Requeues the updates of a failed turn, which might not have reached the database.
 fn requeue_report(state: &mut State, report: Report) {
     state.report.results.extend(report.results);
-    state.report.given_back.extend(report.given_back);
-    state.report.unanswered.extend(report.unanswered);
+    state.report.released_lines.extend(report.released_lines);
+    state.report.lines_without_response.extend(report.lines_without_response);
     state.report.paused = state.report.paused.take().or(report.paused);
 }

@@ -87,13 +87,13 @@ pub struct AdmissionPermit {
     /// The epoch of the lease that supplied the capacity.
     pub epoch: Epoch,
     /// The pool's tokens that this node has spent under that lease, including this request's tokens.
-    pub spent: u64,
+    pub lease_tokens_spent: u64,
     /// The quotas that the request counts toward.
-    pub counted: CountedQuotas,
-    held: Option<(Arc<SharedAdmission>, Ticket)>,
-    sent: bool,
+    pub counted_quotas: CountedQuotas,
+    ticket: Option<(Arc<SharedAdmission>, Ticket)>,
+    is_sent: bool,
     /// The admission for the target, if the target has its own limits.
-    of_target: Option<Box<AdmissionPermit>>,
+    target_permit: Option<Box<AdmissionPermit>>,
 }
 
 impl AdmissionPermit {
@@ -106,20 +106,20 @@ impl AdmissionPermit {
             self.path = AdmissionPath::Queued;
         }
         self.queue_position = self.queue_position.or(target_permit.queue_position);
-        self.of_target = Some(Box::new(target_permit));
+        self.target_permit = Some(Box::new(target_permit));
         self
     }
 
     /// Returns the replica on which the capacity is reserved.
     pub fn replica(&self) -> Option<ReplicaId> {
-        self.held.as_ref()?.1.replica()
+        self.ticket.as_ref()?.1.replica()
     }
 
     /// Returns whether the request head may be written now (rule g), and if so marks the request as sent. Otherwise,
     /// the request must be admitted again.
     pub fn may_send(&mut self) -> bool {
         self.set_sent(self.is_fully_valid());
-        self.sent
+        self.is_sent
     }
 
     /// Marks the request as sent because it already has a response.
@@ -128,27 +128,27 @@ impl AdmissionPermit {
     }
 
     fn set_sent(&mut self, sent: bool) {
-        self.sent = sent;
-        if let Some(target_permit) = &mut self.of_target {
-            target_permit.sent = sent;
+        self.is_sent = sent;
+        if let Some(target_permit) = &mut self.target_permit {
+            target_permit.is_sent = sent;
         }
     }
 
     /// Returns whether the admission is still valid for both the pool and the target.
     pub fn is_fully_valid(&self) -> bool {
-        self.is_valid() && self.of_target.as_deref().is_none_or(Self::is_valid)
+        self.is_valid() && self.target_permit.as_deref().is_none_or(Self::is_valid)
     }
 
     fn is_valid(&self) -> bool {
-        self.held.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.can_send(clock_now(), ticket))
+        self.ticket.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.can_send(clock_now(), ticket))
     }
 
     /// Settles the reservation with the request's actual usage.
     pub fn settle(mut self, used: Spend) {
-        if let Some((shared, ticket)) = self.held.take() {
+        if let Some((shared, ticket)) = self.ticket.take() {
             shared.with_state(|state| state.holder.settle(ticket, used));
         }
-        if let Some(target_permit) = self.of_target.take() {
+        if let Some(target_permit) = self.target_permit.take() {
             target_permit.settle(used);
         }
     }
@@ -156,8 +156,8 @@ impl AdmissionPermit {
 
 impl Drop for AdmissionPermit {
     fn drop(&mut self) {
-        let Some((shared, ticket)) = self.held.take() else { return };
-        let used = self.sent.then_some(self.spend);
+        let Some((shared, ticket)) = self.ticket.take() else { return };
+        let used = self.is_sent.then_some(self.spend);
         shared.with_state(|state| match used {
             Some(used) => state.holder.settle(ticket, used),
             None => state.holder.release(ticket),
@@ -264,7 +264,7 @@ impl Admission {
             return Ok(ControlFlow::Continue((request, place?)));
         }
         match decision {
-            Decision::Go(ticket) => Ok(ControlFlow::Break(granted_permit(
+            Decision::Admit(ticket) => Ok(ControlFlow::Break(granted_permit(
                 shared,
                 AdmissionPath::Local,
                 Duration::ZERO,
@@ -272,10 +272,12 @@ impl Admission {
                 ticket,
                 None,
             ))),
-            Decision::Never { dimension, most } => {
-                Err(Rejection::NeverFits { dimension, most, of: LimitOwner::Model, oversize: None })
+            Decision::TooLarge { dimension, max: most } => {
+                Err(Rejection::NeverFits { dimension, limit: most, owner: LimitOwner::Model, oversize: None })
             }
-            Decision::NoPool | Decision::Wait(_) => Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) }),
+            Decision::UnknownPool | Decision::Wait(_) => {
+                Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) })
+            }
         }
     }
 }
@@ -302,7 +304,7 @@ async fn wait(
             let limit = shared.lock().holder.exceeded_limit(request);
             return Err(match limit {
                 Some((dimension, maximum)) => {
-                    Rejection::NeverFits { dimension, most: maximum, of: LimitOwner::Model, oversize: None }
+                    Rejection::NeverFits { dimension, limit: maximum, owner: LimitOwner::Model, oversize: None }
                 }
                 None => Rejection::Unavailable { retry_after: Duration::from_secs(1) },
             });
@@ -321,7 +323,7 @@ async fn wait(
             };
             Ok(granted_permit(shared, path, wait, request.spend, ticket, position))
         }
-        WaitOutcome::Refused { scope, dimension, retry, retry_us } => {
+        WaitOutcome::Rejected { scope, dimension, retry, retry_us } => {
             Err(shared.rejection(scope, dimension, retry, Duration::from_micros(retry_us)))
         }
     }
@@ -336,7 +338,8 @@ fn granted_permit(
     queue_position: Option<u32>,
 ) -> AdmissionPermit {
     let left = ticket.remaining_quota();
-    let RemainingQuota { quota: quota_remaining, budget: budget_remaining, session: session_remaining, counted } = left;
+    let RemainingQuota { tokens: quota_remaining, budget: budget_remaining, session: session_remaining, counted } =
+        left;
     AdmissionPermit {
         path,
         wait,
@@ -348,11 +351,11 @@ fn granted_permit(
         incarnation: shared.incarnation(),
         reservation: ticket.reservation().unwrap_or(0),
         epoch: ticket.epoch(),
-        spent: ticket.tokens_spent(),
-        counted,
-        held: Some((shared.clone(), ticket)),
-        sent: false,
-        of_target: None,
+        lease_tokens_spent: ticket.tokens_spent(),
+        counted_quotas: counted,
+        ticket: Some((shared.clone(), ticket)),
+        is_sent: false,
+        target_permit: None,
     }
 }
 
@@ -368,10 +371,10 @@ fn unlimited_permit(spend: Spend) -> AdmissionPermit {
         incarnation: Incarnation::default(),
         reservation: 0,
         epoch: Epoch::default(),
-        spent: 0,
-        counted: CountedQuotas::default(),
-        held: None,
-        sent: false,
-        of_target: None,
+        lease_tokens_spent: 0,
+        counted_quotas: CountedQuotas::default(),
+        ticket: None,
+        is_sent: false,
+        target_permit: None,
     }
 }

@@ -52,21 +52,21 @@ pub struct Parts {
     /// The journal in which usage is recorded.
     pub journal: Journal,
     /// The read-only view of the ledger.
-    pub board: Arc<dyn LimitStatus>,
+    pub limit_status: Arc<dyn LimitStatus>,
     /// The token prices.
     pub prices: Arc<dyn Prices>,
     /// The circuit breakers of the targets.
     pub circuits: Circuits,
     /// The responses stored under idempotency keys.
-    pub answers: ResponseStoreHandle,
+    pub response_store: ResponseStoreHandle,
     /// The directory for temporarily storing uploaded files.
-    pub uploads: PathBuf,
+    pub upload_dir: PathBuf,
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
     pub metrics: Arc<Metrics>,
     /// The detected duplicates of this cluster or its nodes.
-    pub doubles: DuplicateInstances,
+    pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
 }
@@ -96,9 +96,9 @@ pub struct App {
     /// The node's ID as a header value.
     pub node: HeaderValue,
     pub admission: Admission,
-    pub answers: ResponseStoreHandle,
+    pub response_store: ResponseStoreHandle,
     /// The response cache settings of API keys and teams.
-    pub caches: Arc<CacheSettings>,
+    pub cache_settings: Arc<CacheSettings>,
     /// The service that looks up API keys and authenticates callers.
     pub identity: Identity,
     /// The journal in which usage is recorded.
@@ -106,10 +106,10 @@ pub struct App {
     /// The percentage of free space on the journal's disk below which `doctor` warns.
     pub low_disk_percent: u64,
     /// The read-only view of the ledger.
-    pub board: Arc<dyn LimitStatus>,
+    pub limit_status: Arc<dyn LimitStatus>,
     pub metrics: Arc<Metrics>,
     /// The detected duplicates of this cluster or its nodes.
-    pub doubles: DuplicateInstances,
+    pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
     /// The models and the targets that serve them.
@@ -120,23 +120,23 @@ pub struct App {
     /// The HTTP client for providers.
     pub client: Client,
     /// The client headers that are never forwarded to a provider.
-    pub held_back: WithheldHeaders,
+    pub withheld_headers: WithheldHeaders,
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
-    pub responses: EncryptedConversations,
+    pub conversations: EncryptedConversations,
     pub responses_config: gateway_config::Responses,
     pub tool_loops: gateway_config::ToolLoops,
     /// The settings for budget reservations.
     pub budgets: gateway_config::Budgets,
     /// The policy that controls which targets are called and how often a request is retried.
     pub routing_policy: RoutingPolicy,
-    pub ids: RequestIds,
+    pub request_ids: RequestIds,
     pub priorities: Priorities,
     /// The priorities that schedules set.
-    pub timed_priorities: ScheduledPriorities,
+    pub scheduled_priorities: ScheduledPriorities,
     pub queue_wait: Duration,
     pub queue_wait_max: Duration,
-    pub bodies: BodyLimits,
+    pub body_limits: BodyLimits,
     /// Sheds load when the node is short of CPU.
     pub overload: Overload,
     /// The active guardrail rules.
@@ -145,23 +145,23 @@ pub struct App {
     pub firewall_services: Arc<Services>,
     pub traces: Traces,
     /// The recently rejected requests.
-    pub refused: RejectedRequests,
+    pub rejected_requests: RejectedRequests,
     /// Counts of unsent requests, for usage reports.
     pub rejections: store::usage::Rejections,
     /// The writer that records admission decisions in the journal.
     pub decisions: DecisionRecorder,
     /// The upstream requests that are in flight.
-    pub running: RunningCalls,
+    pub running_calls: RunningCalls,
     /// The node's active issues.
     pub findings: ActiveFindings,
     /// Notices that need an operator's attention but are not component failures, by kind.
     notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
     /// The callback that loads models that the cluster has but this node does not have yet.
-    late_models: OnceLock<ModelLoader>,
+    model_loader: OnceLock<ModelLoader>,
     /// The handler for other nodes' requests about files and batches. It is set once at startup.
     pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
     /// The time at which this process started.
-    pub began: Instant,
+    pub started_at: Instant,
     draining: AtomicBool,
 }
 
@@ -180,9 +180,9 @@ impl App {
         Ok(Arc::new(Self {
             node: HeaderValue::from(parts.node.0),
             admission: parts.admission,
-            answers: parts.answers,
-            caches: CacheSettings::new(parts.identity.clone(), parts.metrics.registry())?,
-            responses: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
+            response_store: parts.response_store,
+            cache_settings: CacheSettings::new(parts.identity.clone(), parts.metrics.registry())?,
+            conversations: EncryptedConversations::new(parts.identity.clone(), firewall.clone()),
             responses_config: config.responses.clone(),
             tool_loops: config.tool_loops.clone(),
             budgets: config.budgets,
@@ -190,7 +190,7 @@ impl App {
             decisions: DecisionRecorder::new(parts.journal.clone(), config.usage.decisions_days > 0),
             journal: parts.journal,
             low_disk_percent: config.usage.low_disk_percent,
-            board: parts.board,
+            limit_status: parts.limit_status,
             firewall_counts: Arc::new(Counts::new(parts.metrics.registry())?),
             overload: Overload::new(config.http.max_connections, parts.metrics.registry())?,
             metrics: parts.metrics,
@@ -204,26 +204,26 @@ impl App {
             },
             firewall_services: Arc::new(Services::new(client.clone(), config.cloud_variables.clone())),
             client,
-            held_back: WithheldHeaders::default(),
+            withheld_headers: WithheldHeaders::default(),
             marketplace: parts.marketplace,
-            doubles: parts.doubles,
+            duplicates: parts.duplicates,
             webhook: parts.webhook,
-            ids: RequestIds::new().map_err(StartError::Random)?,
+            request_ids: RequestIds::new().map_err(StartError::Random)?,
             priorities: Priorities::from_config(&config.scheduling),
-            timed_priorities: ScheduledPriorities::default(),
+            scheduled_priorities: ScheduledPriorities::default(),
             queue_wait: Duration::from_millis(config.scheduling.queue_timeout_ms),
             queue_wait_max: Duration::from_millis(config.scheduling.queue_timeout_ms_max),
-            bodies: BodyLimits::new(&config.http, parts.uploads),
+            body_limits: BodyLimits::new(&config.http, parts.upload_dir),
             firewall,
             traces: Traces::start(&config.traces, &jobs).map_err(StartError::Client)?,
-            refused: RejectedRequests::default(),
+            rejected_requests: RejectedRequests::default(),
             rejections: store::usage::Rejections::default(),
-            running: RunningCalls::default(),
+            running_calls: RunningCalls::default(),
             findings: ActiveFindings::default(),
             notices: RwLock::default(),
-            late_models: OnceLock::new(),
+            model_loader: OnceLock::new(),
             batch_peer: OnceLock::new(),
-            began: Instant::now(),
+            started_at: Instant::now(),
             draining: AtomicBool::new(false),
         }))
     }
@@ -268,18 +268,18 @@ impl App {
     /// Starts the job that writes the guardrail counts to the database.
     pub fn ship_findings(&self) {
         let database = self.identity.database().clone();
-        CountShipper::new(self.firewall_counts.clone(), database, self.ids.next().0).start(self.jobs());
+        CountShipper::new(self.firewall_counts.clone(), database, self.request_ids.next().0).start(self.jobs());
     }
 
     /// Sets the callback that runs before a model is reported as unknown.
     pub fn set_model_loader(&self, loader: ModelLoader) {
         // The callback is set only once, at startup.
-        let _ = self.late_models.set(loader);
+        let _ = self.model_loader.set(loader);
     }
 
     /// Loads the cluster's current models, because this node might not have the newest yet.
     pub async fn catch_up_models(&self) {
-        if let Some(ask) = self.late_models.get() {
+        if let Some(ask) = self.model_loader.get() {
             ask().await;
         }
     }

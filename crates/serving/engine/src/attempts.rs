@@ -70,16 +70,16 @@ pub struct TargetRequirements {
     pub tokens: u64,
     /// The time that the request may queue in the gateway while a provider is at its rate limit, or `None` if the
     /// request waits at the provider.
-    pub waits_here: Option<Duration>,
+    pub max_gateway_wait: Option<Duration>,
     /// The reason why the request must not go to a marketplace supplier, if there is one.
-    pub bars_suppliers: Option<&'static str>,
+    pub supplier_denial: Option<&'static str>,
 }
 
 /// The target that was chosen for an attempt.
 #[derive(Clone, Debug)]
 pub struct ChosenTarget {
     pub target: Arc<Target>,
-    number: usize,
+    index: usize,
     /// The delay before capacity is requested.
     pub wait: Duration,
     /// Whether the model has other targets.
@@ -94,7 +94,7 @@ pub struct Targets<'a> {
     pub attempts: &'a mut Attempts,
     pub pool: &'a Pool,
     pub routing_policy: &'a RoutingPolicy,
-    pub needs: TargetRequirements,
+    pub requirements: TargetRequirements,
     pub chosen: &'a mut ChosenTarget,
 }
 
@@ -104,7 +104,7 @@ impl AlternativeTargets for Targets<'_> {
     }
 
     fn try_next(&mut self) -> bool {
-        let other = self.attempts.choose_alternative(self.pool, self.routing_policy, self.needs, self.chosen);
+        let other = self.attempts.choose_alternative(self.pool, self.routing_policy, self.requirements, self.chosen);
         other.map(|other| *self.chosen = other).is_some()
     }
 }
@@ -124,7 +124,7 @@ impl ChosenTarget {
 pub struct FinalFailure {
     pub response: Result<Response<Bytes>, Error>,
     /// The outcome of the request, if it was sent upstream.
-    pub ended: Option<RequestOutcome>,
+    pub outcome: Option<RequestOutcome>,
 }
 
 /// The attempts that one request has made so far.
@@ -132,7 +132,7 @@ pub struct FinalFailure {
 pub struct Attempts {
     /// The number of upstream requests, across all pools.
     pub calls: u8,
-    pub repeats: ResendCounts,
+    pub resends: ResendCounts,
     pub replicas: ReplicaAttempts,
     /// The remaining fallback models.
     fallback: std::vec::IntoIter<Arc<str>>,
@@ -141,29 +141,29 @@ pub struct Attempts {
     /// Whether the response is streamed.
     pub streamed: bool,
     /// The account that signed the conversation's reasoning blocks, if known.
-    seals: Option<SignatureOrigin>,
+    signature_origin: Option<SignatureOrigin>,
     /// The regions that the request is restricted to.
-    bound: Option<Box<regions::RegionRestriction>>,
+    region_restriction: Option<Box<regions::RegionRestriction>>,
     /// The only target that may serve the request, regardless of the pool's targets.
-    only: Option<Arc<Target>>,
+    pinned_target: Option<Arc<Target>>,
     /// The request's position in the current pool's target rotation.
-    turn: Option<usize>,
+    rotation_position: Option<usize>,
     /// The current pool's targets that were already called. `ineligible` lists the targets that cannot serve this
     /// request.
-    called: Vec<usize>,
-    unfit: Vec<usize>,
+    called_targets: Vec<usize>,
+    ineligible: Vec<usize>,
     /// The marketplace suppliers that were already called.
-    suppliers: Vec<Arc<str>>,
+    called_suppliers: Vec<Arc<str>>,
     retries: u32,
-    again: u32,
+    same_target_retries: u32,
     /// The number of times that a provider rate limited the request. `rate_limited_by` is the target that did so, if
     /// the most recent failure was a rate limit.
-    refused: u8,
-    refused_by: Option<usize>,
+    rate_limited_count: u8,
+    rate_limited_by: Option<usize>,
     deadline: Option<Instant>,
-    failed: Option<Box<FinalFailure>>,
+    last_failure: Option<Box<FinalFailure>>,
     /// The reason why a skipped target could not be called.
-    barred: Option<Error>,
+    skip_reason: Option<Error>,
     /// The granted probe for a target whose circuit breaker is open.
     probe: Option<(Arc<str>, Probe)>,
 }
@@ -176,13 +176,15 @@ impl Attempts {
 
     /// Starts routing a request that can only go to `target`.
     pub fn for_target(target: Arc<Target>) -> Self {
-        Self { only: Some(target), ..Self::default() }
+        Self { pinned_target: Some(target), ..Self::default() }
     }
 
     /// Restarts routing at `pool`. The attempt count, the deadline and the last failure carry over.
     pub fn restart(&mut self, pool: &Pool) {
-        let Self { calls, repeats, conversation, streamed, deadline, failed, .. } = std::mem::take(self);
-        *self = Self { calls, repeats, conversation, streamed, deadline, failed, ..Self::new(pool) };
+        let Self { calls, resends: repeats, conversation, streamed, deadline, last_failure: failed, .. } =
+            std::mem::take(self);
+        *self =
+            Self { calls, resends: repeats, conversation, streamed, deadline, last_failure: failed, ..Self::new(pool) };
     }
 
     /// Returns the request's deadline, which is measured from its first attempt.
@@ -224,7 +226,8 @@ impl Attempts {
     /// Records that a target responded, so that the conversation continues on that target.
     pub fn record_response(&self, pool: &Pool, chosen: &ChosenTarget) {
         if let Some(conversation) = self.conversation {
-            pool.sticky_targets.record(conversation.answered.unwrap_or(conversation.begun), chosen.number);
+            pool.sticky_targets
+                .record(conversation.first_exchange_hash.unwrap_or(conversation.first_turn_hash), chosen.index);
             if let Some((accounts, account)) = pool.accounts.as_ref().zip(chosen.target.account.as_ref()) {
                 accounts.record(conversation, account);
             }
@@ -235,7 +238,7 @@ impl Attempts {
     /// from another provider account.
     pub fn has_foreign_signatures(&self, target: &Target) -> bool {
         let account = target.account.as_ref();
-        self.seals.as_ref().zip(account).is_some_and(|(origin, account)| origin.is_foreign_to(account))
+        self.signature_origin.as_ref().zip(account).is_some_and(|(origin, account)| origin.is_foreign_to(account))
     }
 
     /// Keeps the probe of an unsent request for the next attempt.
@@ -245,48 +248,48 @@ impl Attempts {
 
     /// Records a failed attempt that can be retried.
     pub fn record_failure(&mut self, chosen: &ChosenTarget, failed: FinalFailure) {
-        self.replicas.failed.extend(self.replicas.at.take().map(|replica| replica.id));
+        self.replicas.failed.extend(self.replicas.current.take().map(|replica| replica.id));
         if self.has_called() {
             self.retries += 1;
-            self.again += u32::from(self.called.contains(&chosen.number));
+            self.same_target_retries += u32::from(self.called_targets.contains(&chosen.index));
         }
         match chosen.target.supplier {
             // Exclude only this supplier, because the marketplace has others.
-            Some(_) => self.suppliers.push(chosen.target.name.clone()),
-            None => self.called.push(chosen.number),
+            Some(_) => self.called_suppliers.push(chosen.target.name.clone()),
+            None => self.called_targets.push(chosen.index),
         }
         let is_rate_limit = |response: &Response<Bytes>| {
             let is_final = response.headers().get("x-should-retry").is_some_and(|value| value == "false");
             response.status() == StatusCode::TOO_MANY_REQUESTS && !is_final
         };
-        self.refused_by = failed.response.as_ref().is_ok_and(is_rate_limit).then_some(chosen.number);
-        self.refused += u8::from(self.refused_by.is_some());
-        self.failed = Some(Box::new(failed));
+        self.rate_limited_by = failed.response.as_ref().is_ok_and(is_rate_limit).then_some(chosen.index);
+        self.rate_limited_count += u8::from(self.rate_limited_by.is_some());
+        self.last_failure = Some(Box::new(failed));
     }
 
     fn has_called(&self) -> bool {
-        !self.called.is_empty() || !self.suppliers.is_empty()
+        !self.called_targets.is_empty() || !self.called_suppliers.is_empty()
     }
 
     /// Returns whether `supplier` was already called.
     pub fn has_tried(&self, supplier: &str) -> bool {
-        self.suppliers.iter().any(|tried| **tried == *supplier)
+        self.called_suppliers.iter().any(|tried| **tried == *supplier)
     }
 
     /// Records that the chosen target cannot serve this request, and the reason.
     pub fn mark_ineligible(&mut self, chosen: &ChosenTarget, error: Error) {
-        self.unfit.push(chosen.number);
-        keep_soonest_retry(&mut self.barred, error);
+        self.ineligible.push(chosen.index);
+        keep_soonest_retry(&mut self.skip_reason, error);
     }
 
     /// Advances to the next fallback model and returns its name.
     pub fn fall_back(&mut self) -> Option<Arc<str>> {
         let model = self.fallback.next()?;
-        self.called.clear();
-        self.unfit.clear();
-        self.suppliers.clear();
+        self.called_targets.clear();
+        self.ineligible.clear();
+        self.called_suppliers.clear();
         self.replicas = ReplicaAttempts::default();
-        (self.turn, self.retries, self.again) = (None, 0, 0);
+        (self.rotation_position, self.retries, self.same_target_retries) = (None, 0, 0);
         Some(model)
     }
 
@@ -303,9 +306,9 @@ impl Attempts {
                 && target.responsiveness.stall_duration(now).is_none()
                 && self.region_error(target).is_none()
         };
-        let mut others = pool.targets.iter().enumerate().filter(|(number, _)| *number != chosen.number);
+        let mut others = pool.targets.iter().enumerate().filter(|(number, _)| *number != chosen.index);
         !self.fallback.as_slice().is_empty()
-            || others.any(|(number, target)| !self.called.contains(&number) && is_healthy(target))
+            || others.any(|(number, target)| !self.called_targets.contains(&number) && is_healthy(target))
     }
 
     /// Returns whether a failed attempt could be retried.
@@ -315,20 +318,21 @@ impl Attempts {
 
     /// Returns whether any attempt has failed.
     pub fn has_failed(&self) -> bool {
-        self.failed.is_some()
+        self.last_failure.is_some()
     }
 
     /// Returns the failure for a request that was denied capacity. An earlier upstream failure takes precedence because
     /// it is more informative.
     pub fn admission_failure(&mut self, error: Error) -> FinalFailure {
-        self.failed.take().map_or(FinalFailure { response: Err(error), ended: None }, |failed| *failed)
+        self.last_failure.take().map_or(FinalFailure { response: Err(error), outcome: None }, |failed| *failed)
     }
 
     /// Returns the failure for a request that has no attempts left. The last upstream failure takes precedence over the
     /// reason why no target could be called.
     pub fn give_up(&mut self, otherwise: Error) -> FinalFailure {
-        let skipped_failure = || FinalFailure { response: Err(self.barred.take().unwrap_or(otherwise)), ended: None };
-        self.failed.take().map_or_else(skipped_failure, |failed| *failed)
+        let skipped_failure =
+            || FinalFailure { response: Err(self.skip_reason.take().unwrap_or(otherwise)), outcome: None };
+        self.last_failure.take().map_or_else(skipped_failure, |failed| *failed)
     }
 }
 
@@ -365,7 +369,7 @@ mod tests {
     }
 
     const NEEDS: TargetRequirements =
-        TargetRequirements { wire: Wire::Chat, tokens: 1, waits_here: None, bars_suppliers: None };
+        TargetRequirements { wire: Wire::Chat, tokens: 1, max_gateway_wait: None, supplier_denial: None };
 
     fn routing_policy(same_target_max: u32) -> RoutingPolicy {
         let upstream = gateway_config::Upstream {
@@ -376,7 +380,7 @@ mod tests {
     }
 
     fn failed() -> FinalFailure {
-        FinalFailure { response: Err(Error::UpstreamCut), ended: Some(RequestOutcome::Cut) }
+        FinalFailure { response: Err(Error::UpstreamInterrupted), outcome: Some(RequestOutcome::Interrupted) }
     }
 
     /// Returns the targets that are tried for a request that always fails.
@@ -384,7 +388,7 @@ mod tests {
         let mut attempts = Attempts::new(pool);
         let mut called = Vec::new();
         while let Some(chosen) = attempts.choose(pool, routing_policy, NEEDS) {
-            called.push(chosen.number);
+            called.push(chosen.index);
             attempts.record_failure(&chosen, failed());
         }
         called
@@ -404,12 +408,12 @@ mod tests {
         let routing_policy = routing_policy(0);
         let serve = |begun: u64, answered: Option<u64>| {
             let mut attempts = Attempts::new(&pool);
-            attempts.conversation = Some(Conversation { begun, answered });
+            attempts.conversation = Some(Conversation { first_turn_hash: begun, first_exchange_hash: answered });
             let chosen = attempts.choose(&pool, &routing_policy, NEEDS).unwrap();
             attempts.record_response(&pool, &chosen);
             (attempts, chosen)
         };
-        let served = |begun: u64, answered: Option<u64>| serve(begun, answered).1.number;
+        let served = |begun: u64, answered: Option<u64>| serve(begun, answered).1.index;
         // Two conversations with the same prefix go to different targets, and then stay there.
         let first = served(7, None);
         assert_eq!(served(7, Some(71)), first);
@@ -421,7 +425,7 @@ mod tests {
         }
         let (mut attempts, chosen) = serve(7, Some(71));
         attempts.record_failure(&chosen, failed());
-        let other = attempts.choose(&pool, &routing_policy, NEEDS).unwrap().number;
+        let other = attempts.choose(&pool, &routing_policy, NEEDS).unwrap().index;
         assert_ne!(other, first, "where it fails, another one serves");
     }
 
@@ -444,13 +448,13 @@ mod tests {
         let behind = pools.find("behind").unwrap().pool;
         let routing_policy = routing_policy(0);
         let mut first = Attempts::new(&pool);
-        first.conversation = Some(Conversation { begun: 5, answered: None });
+        first.conversation = Some(Conversation { first_turn_hash: 5, first_exchange_hash: None });
         let chosen = first.choose(&pool, &routing_policy, NEEDS).unwrap();
         assert_eq!(&*chosen.target.name, "a");
         first.record_response(&pool, &chosen);
 
         let mut later = Attempts::new(&pool);
-        later.conversation = Some(Conversation { begun: 5, answered: Some(71) });
+        later.conversation = Some(Conversation { first_turn_hash: 5, first_exchange_hash: Some(71) });
         let mut tried = Vec::new();
         while let Some(chosen) = later.choose(&pool, &routing_policy, NEEDS) {
             tried.push((chosen.target.name.to_string(), later.has_foreign_signatures(&chosen.target)));
@@ -487,12 +491,15 @@ mod tests {
         let mut attempts = Attempts::new(&pool);
         let chosen = attempts.choose(&pool, &routing_policy(0), NEEDS).unwrap();
         for seconds in [7, 3, 5] {
-            keep_soonest_retry(&mut attempts.barred, Error::UpstreamBusy { retry_after: Duration::from_secs(seconds) });
+            keep_soonest_retry(
+                &mut attempts.skip_reason,
+                Error::UpstreamBusy { retry_after: Duration::from_secs(seconds) },
+            );
         }
         let response = attempts.give_up(Error::Internal).response.unwrap_err();
         assert_eq!(response, Error::UpstreamBusy { retry_after: Duration::from_secs(3) });
         attempts.record_failure(&chosen, failed());
         attempts.mark_ineligible(&chosen, Error::Internal);
-        assert_eq!(attempts.give_up(Error::Internal).response.unwrap_err(), Error::UpstreamCut);
+        assert_eq!(attempts.give_up(Error::Internal).response.unwrap_err(), Error::UpstreamInterrupted);
     }
 }

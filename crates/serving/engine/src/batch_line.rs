@@ -54,5 +54,5 @@ pub struct RecordedUsage<'a> {
     pub price: &'a Price,
     /// See [`Price::charge`].
     pub cache_write_percent: [u64; 2],
-    pub took_us: u64,
+    pub duration_us: u64,
 }

@@ -35,12 +35,12 @@ const BYTES_PER_SEC_MIN: u64 = 16 << 10;
 pub struct BodyLimits {
     pub bytes_max: usize,
     /// The maximum time without receiving any data.
-    time_max: Duration,
+    idle_timeout: Duration,
     pub memory: BodyMemory,
     /// The maximum size of a form with files. The files count toward `disk` and are stored in `upload_dir`.
     upload_bytes_max: usize,
     disk: BodyMemory,
-    folder: PathBuf,
+    upload_dir: PathBuf,
 }
 
 impl BodyLimits {
@@ -50,10 +50,10 @@ impl BodyLimits {
         Self {
             upload_bytes_max: config.max_upload_bytes.min(disk.body_bytes_max()),
             disk,
-            folder,
+            upload_dir: folder,
             // A body that can never fit gets a permanent rejection instead of a temporary one.
             bytes_max: config.max_body_bytes.min(memory.body_bytes_max()),
-            time_max: Duration::from_millis(config.body_read_timeout_ms),
+            idle_timeout: Duration::from_millis(config.body_read_timeout_ms),
             memory,
         }
     }
@@ -83,7 +83,7 @@ pub async fn collect(
     }
     let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
     let bytes = read(body, content_length, limits, key).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
+    context.external_us += base::clock::boot_us().saturating_sub(started_us);
     bytes
 }
 
@@ -116,10 +116,10 @@ async fn read(
     let mut all = Vec::<u8>::new();
     let mut received_bytes = 0;
     while !body.is_end_stream() {
-        let until = chunk_deadline(started_at, limits.time_max, received_bytes as u64);
+        let until = chunk_deadline(started_at, limits.idle_timeout, received_bytes as u64);
         let frame = tokio::time::timeout_at(until, body.frame()).await.map_err(|_| Error::BodyTimeout)?;
         let Some(frame) = frame else { break };
-        let Ok(data) = frame.map_err(|_| Error::BodyBroken)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(|_| Error::BodyInterrupted)?.into_data() else { continue };
         received_bytes += data.len();
         if received_bytes > limit {
             return Err(Error::BodyTooLarge { limit });

@@ -27,9 +27,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The response cache settings of all API keys and teams.
 pub struct CacheSettings {
     identity: Identity,
-    known: RwLock<LoadedSettings>,
+    loaded: RwLock<LoadedSettings>,
     /// The boot clock time at which a request last triggered a reload.
-    asked_us: AtomicU64,
+    reload_requested_us: AtomicU64,
     outcomes: IntCounterVec,
     /// The placeholder target that usage records show instead of a provider.
     pub target: Arc<Target>,
@@ -48,7 +48,13 @@ impl CacheSettings {
         let outcomes = IntCounterVec::new(Opts::new("tokligence_answer_cache_total", help), &["outcome"])?;
         registry.register(Box::new(outcomes.clone()))?;
         let target = Arc::new(Target::for_cache());
-        Ok(Arc::new(Self { identity, known: RwLock::default(), asked_us: AtomicU64::new(0), outcomes, target }))
+        Ok(Arc::new(Self {
+            identity,
+            loaded: RwLock::default(),
+            reload_requested_us: AtomicU64::new(0),
+            outcomes,
+            target,
+        }))
     }
 
     /// Reloads the settings from the database. Returns whether the read succeeded.
@@ -57,7 +63,7 @@ impl CacheSettings {
         let timeout = self.identity.allow_for_distance(READ_TIMEOUT);
         let read = tokio::time::timeout(timeout, self.identity.while_up(self.identity.database().caches())).await;
         let Ok(Ok(all)) = read else { return false };
-        let mut known = self.known.write();
+        let mut known = self.loaded.write();
         if known.read_at <= read_at {
             *known = LoadedSettings {
                 by_id: all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect(),
@@ -70,9 +76,12 @@ impl CacheSettings {
     /// Returns whether the caller had a cache when the settings were last loaded. This function never waits.
     pub fn may_have_cache(self: &Arc<Self>, caller: &Caller) -> bool {
         let now_us = base::clock::boot_us();
-        let requested_us = self.asked_us.load(Ordering::Relaxed);
-        let is_first =
-            || self.asked_us.compare_exchange(requested_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
+        let requested_us = self.reload_requested_us.load(Ordering::Relaxed);
+        let is_first = || {
+            self.reload_requested_us
+                .compare_exchange(requested_us, now_us, Ordering::Relaxed, Ordering::Relaxed)
+                .is_ok()
+        };
         if now_us >= requested_us + RELOAD_INTERVAL_US && is_first() && !self.identity.database_is_down() {
             let caches = self.clone();
             tokio::spawn(async move { caches.reload().await });
@@ -92,7 +101,7 @@ impl CacheSettings {
 
     /// Returns the caller's loaded cache settings and whether they are still valid.
     fn loaded_settings(&self, caller: &Caller) -> (Option<Arc<TenantCacheSettings>>, bool) {
-        let known = self.known.read();
+        let known = self.loaded.read();
         let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
             return (None, true);
         };
@@ -101,7 +110,7 @@ impl CacheSettings {
 
     /// Returns the API keys and teams that have a cache.
     pub fn scopes(&self) -> Vec<Scope> {
-        self.known.read().by_id.values().map(|terms| terms.scope).collect()
+        self.loaded.read().by_id.values().map(|terms| terms.scope).collect()
     }
 
     /// Counts the cache outcome of a request.

@@ -58,16 +58,16 @@ type IncarnationSource = Box<dyn Fn() -> Option<Incarnation> + Send + Sync>;
 struct CircuitReporter {
     leader: Leader,
     node: NodeId,
-    life: IncarnationSource,
+    incarnation: IncarnationSource,
     limits: CircuitLimits,
     /// The version of the ledger's circuits. It increases as soon as a log entry is applied.
     version: Arc<AtomicU64>,
     /// A version at which the ledger had no circuit state for any target.
-    quiet: AtomicU64,
+    empty_version: AtomicU64,
     pending: Mutex<PendingReports>,
     wake: Notify,
     /// The targets for which a probe is currently being requested.
-    asking: Mutex<BTreeSet<Arc<str>>>,
+    probe_requests: Mutex<BTreeSet<Arc<str>>>,
     next_probe: AtomicU64,
 }
 
@@ -87,26 +87,26 @@ struct PendingReports {
 /// A summary of request outcomes: an optional response, followed by a number of consecutive failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CallResults {
-    answered: bool,
+    responded: bool,
     failures: u32,
 }
 
 impl CallResults {
     fn from_outcome(end: CallEnd) -> Self {
         match end {
-            CallEnd::Ok | CallEnd::Refused => Self { answered: true, failures: 0 },
-            CallEnd::Failed => Self { answered: false, failures: 1 },
-            CallEnd::Left => Self::default(),
+            CallEnd::Ok | CallEnd::Rejected => Self { responded: true, failures: 0 },
+            CallEnd::Failed => Self { responded: false, failures: 1 },
+            CallEnd::Canceled => Self::default(),
         }
     }
 
     /// Combines these results with `later` results. Failures that are sufficient to open the circuit are kept,
     /// regardless of what followed them.
     fn merge(self, later: Self, opens: u32) -> Self {
-        if later.answered && self.failures < opens {
+        if later.responded && self.failures < opens {
             return later;
         }
-        Self { answered: self.answered, failures: self.failures.saturating_add(later.failures) }
+        Self { responded: self.responded, failures: self.failures.saturating_add(later.failures) }
     }
 }
 
@@ -128,13 +128,13 @@ impl Circuits {
         let shared = Arc::new(CircuitReporter {
             leader,
             node,
-            life: incarnation,
+            incarnation,
             limits,
             version,
-            quiet: AtomicU64::new(u64::MAX),
+            empty_version: AtomicU64::new(u64::MAX),
             pending: Mutex::default(),
             wake: Notify::new(),
-            asking: Mutex::default(),
+            probe_requests: Mutex::default(),
             next_probe: AtomicU64::new(1),
         });
         // Reports fail only while the cluster has no leader, which is reported as a separate issue.
@@ -166,7 +166,7 @@ impl Circuits {
         let now = shared.leader.stamp();
         shared.leader.with_state(|state| {
             if state.circuits().next().is_none() {
-                shared.quiet.store(state.circuits_version(), Ordering::Release);
+                shared.empty_version.store(state.circuits_version(), Ordering::Release);
             }
             let Some(circuit) = state.circuit(target) else { return CircuitStatus::Closed };
             match (circuit.phase(), circuit.probe_due()) {
@@ -186,15 +186,15 @@ impl Circuits {
         let shared = self.shared.as_ref()?;
         let _asking = ProbeRequestGuard::try_acquire(shared, target)?;
         let number = shared.next_probe.fetch_add(1, Ordering::Relaxed);
-        let id = ProbeId { node: shared.node, incarnation: (shared.life)()?, number };
+        let id = ProbeId { node: shared.node, incarnation: (shared.incarnation)()?, number };
         // From here on, the end of the probe is always reported, because it might remain unknown whether the probe was
         // granted.
         let mut probe = Probe {
             shared: shared.clone(),
             target: target.clone(),
             id,
-            asked_us: clock::boot_us(),
-            went: Some(CallResults::default()),
+            requested_us: clock::boot_us(),
+            outcome: Some(CallResults::default()),
         };
         let probe_us_max = u64::try_from((request_max + PROBE_MARGIN).as_micros()).unwrap_or(u64::MAX);
         let op = Op::ProbeGrant { id, target: target.clone(), probe_us_max };
@@ -206,7 +206,7 @@ impl Circuits {
                 Some(probe)
             }
             Ok(Ok(_)) => {
-                probe.went = None;
+                probe.outcome = None;
                 None
             }
             Ok(Err(_)) | Err(_) => None,
@@ -216,13 +216,13 @@ impl Circuits {
     /// Records the outcome of an upstream request, and reports it immediately if it affects the circuit.
     pub fn record(&self, target: &Arc<str>, end: CallEnd, probe: Option<Probe>) {
         if let Some(mut probe) = probe {
-            probe.went = Some(CallResults::from_outcome(end));
+            probe.outcome = Some(CallResults::from_outcome(end));
             return;
         }
         let Some(shared) = &self.shared else { return };
         let results = CallResults::from_outcome(end);
         if results == CallResults::default()
-            || results.answered && !shared.has_results_for(target)
+            || results.responded && !shared.has_results_for(target)
             || shared.limits.failures == 0
         {
             return;
@@ -238,7 +238,7 @@ impl Circuits {
 impl CircuitReporter {
     /// Returns whether the version number alone shows that no target has any circuit state.
     fn has_no_circuits(&self) -> bool {
-        self.version.load(Ordering::Acquire) == self.quiet.load(Ordering::Acquire)
+        self.version.load(Ordering::Acquire) == self.empty_version.load(Ordering::Acquire)
     }
 
     /// Returns whether the target has pending or recorded results, in which case a successful response must be
@@ -288,7 +288,7 @@ impl CircuitReporter {
 impl PendingReports {
     fn ops(&self, limits: CircuitLimits) -> Vec<Op> {
         let op = |target: &Arc<str>, results: CallResults, probe| {
-            let CallResults { answered, failures } = results;
+            let CallResults { responded: answered, failures } = results;
             Op::ReportCalls { target: target.clone(), answered, failures, probe, limits }
         };
         let probes = self.probes.iter().map(|(target, id, results)| op(target, *results, Some(*id)));
@@ -305,7 +305,7 @@ struct ProbeRequestGuard<'a> {
 
 impl<'a> ProbeRequestGuard<'a> {
     fn try_acquire(shared: &'a CircuitReporter, target: &'a Arc<str>) -> Option<Self> {
-        let is_first = shared.asking.lock().insert(target.clone());
+        let is_first = shared.probe_requests.lock().insert(target.clone());
         // Create the guard only for the first request, and outside the lock. Dropping a guard removes the first
         // request's entry and takes the lock again.
         is_first.then(|| Self { shared, target })
@@ -314,7 +314,7 @@ impl<'a> ProbeRequestGuard<'a> {
 
 impl Drop for ProbeRequestGuard<'_> {
     fn drop(&mut self) {
-        self.shared.asking.lock().remove(self.target);
+        self.shared.probe_requests.lock().remove(self.target);
     }
 }
 
@@ -325,15 +325,15 @@ pub struct Probe {
     shared: Arc<CircuitReporter>,
     target: Arc<str>,
     id: ProbeId,
-    asked_us: u64,
+    requested_us: u64,
     /// The outcome to report, or `None` if the ledger needs no report.
-    went: Option<CallResults>,
+    outcome: Option<CallResults>,
 }
 
 impl Probe {
     /// Returns whether the probe can still be sent.
     pub(crate) fn may_send(&self) -> bool {
-        clock::boot_us() < self.asked_us + PROBE_SEND_TIMEOUT_US
+        clock::boot_us() < self.requested_us + PROBE_SEND_TIMEOUT_US
     }
 }
 
@@ -345,7 +345,7 @@ impl fmt::Debug for Probe {
 
 impl Drop for Probe {
     fn drop(&mut self) {
-        let Some(results) = self.went.take() else { return };
+        let Some(results) = self.outcome.take() else { return };
         self.shared.pending.lock().probes.push((self.target.clone(), self.id, results));
         self.shared.wake.notify_one();
     }
@@ -357,11 +357,14 @@ mod tests {
 
     #[test]
     fn failures_that_open_a_circuit_are_reported_despite_later_results() {
-        let answered = CallResults { answered: true, failures: 0 };
-        let failed = |failures| CallResults { answered: false, failures };
+        let answered = CallResults { responded: true, failures: 0 };
+        let failed = |failures| CallResults { responded: false, failures };
         assert_eq!(failed(2).merge(answered, 3), answered);
         assert_eq!(failed(3).merge(answered, 3), failed(3));
-        assert_eq!(answered.merge(failed(1), 3).merge(failed(1), 3), CallResults { answered: true, failures: 2 });
-        assert_eq!(CallResults::default().merge(CallResults::from_outcome(CallEnd::Left), 3), CallResults::default());
+        assert_eq!(answered.merge(failed(1), 3).merge(failed(1), 3), CallResults { responded: true, failures: 2 });
+        assert_eq!(
+            CallResults::default().merge(CallResults::from_outcome(CallEnd::Canceled), 3),
+            CallResults::default()
+        );
     }
 }

@@ -29,7 +29,7 @@ struct TokenParams {
     /// The role to assume, or empty to use the machine's own identity.
     role: String,
     /// The scope for Azure, or the region of the token service for AWS.
-    within: String,
+    scope_or_region: String,
     /// Whether the credentials are for S3, which must never receive a Bedrock API key.
     is_for_s3: bool,
 }
@@ -54,8 +54,7 @@ impl CloudIdentities {
             Auth::Aws => target.region.clone(),
             Auth::Google | Auth::Key => String::new(),
         };
-        let params =
-            TokenParams { auth: target.auth, role: target.role.clone(), within: scope_or_region, is_for_s3: false };
+        let params = TokenParams { auth: target.auth, role: target.role.clone(), scope_or_region, is_for_s3: false };
         let mut known = self.0.lock();
         known.retain(|_, identity| identity.strong_count() > 0);
         known.get(&params).and_then(Weak::upgrade).or_else(|| {
@@ -68,13 +67,15 @@ impl CloudIdentities {
 
 /// Returns this machine's own cloud identity, for services that are not targets.
 pub(crate) fn machine_identity(auth: Auth, scope_or_region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let params = TokenParams { auth, role: String::new(), within: scope_or_region.to_owned(), is_for_s3: false };
+    let params =
+        TokenParams { auth, role: String::new(), scope_or_region: scope_or_region.to_owned(), is_for_s3: false };
     Arc::new(CloudIdentity::new(params, variables.clone()))
 }
 
 /// Returns this machine's AWS identity for S3. It consists of signing keys, even if a Bedrock API key is set.
 pub(crate) fn s3_identity(region: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
-    let params = TokenParams { auth: Auth::Aws, role: String::new(), within: region.to_owned(), is_for_s3: true };
+    let params =
+        TokenParams { auth: Auth::Aws, role: String::new(), scope_or_region: region.to_owned(), is_for_s3: true };
     Arc::new(CloudIdentity::new(params, variables.clone()))
 }
 
@@ -83,7 +84,7 @@ pub(crate) fn s3_identity(region: &str, variables: &CloudVariables) -> Arc<Cloud
 /// # Errors
 /// Returns an error with the name and message of the service that failed. The error contains no secrets.
 async fn fetch(client: &TokenClient, variables: &CloudVariables, params: &TokenParams) -> Result<Token, String> {
-    let TokenParams { auth, role, within, is_for_s3 } = params;
+    let TokenParams { auth, role, scope_or_region: within, is_for_s3 } = params;
     let role = Some(role.as_str()).filter(|role| !role.is_empty());
     match auth {
         Auth::Google => google::token(client, variables, role).await,

@@ -48,7 +48,7 @@ pub struct CoreThreads {
     cores: Cores,
     stop: CancellationToken,
     /// A channel that carries no messages and closes when the last thread has exited.
-    ended: Receiver<()>,
+    exited: Receiver<()>,
 }
 
 impl CoreThreads {
@@ -74,7 +74,7 @@ impl CoreThreads {
             Ok(core)
         };
         let cores = (1..=core_count()).map(start).collect::<io::Result<_>>()?;
-        Ok(Self { cores: Cores(cores), stop, ended })
+        Ok(Self { cores: Cores(cores), stop, exited: ended })
     }
 
     /// Returns the cores to which connections can be assigned.
@@ -86,7 +86,7 @@ impl CoreThreads {
 impl Drop for CoreThreads {
     fn drop(&mut self) {
         self.stop.cancel();
-        let _ = self.ended.recv_timeout(2 * SHUTDOWN_TIMEOUT);
+        let _ = self.exited.recv_timeout(2 * SHUTDOWN_TIMEOUT);
     }
 }
 
@@ -106,7 +106,7 @@ impl Cores {
         let load = |at: &usize| self.0[*at].connections.load(Ordering::Relaxed);
         let at = (0..self.0.len()).min_by_key(load)?;
         self.0[at].connections.fetch_add(1, Ordering::Relaxed);
-        Some(CoreAssignment { cores: self.clone(), at })
+        Some(CoreAssignment { cores: self.clone(), index: at })
     }
 }
 
@@ -114,18 +114,18 @@ impl Cores {
 #[derive(Debug)]
 pub struct CoreAssignment {
     cores: Cores,
-    at: usize,
+    index: usize,
 }
 
 impl CoreAssignment {
     pub fn runtime(&self) -> &Handle {
-        &self.cores.0[self.at].runtime
+        &self.cores.0[self.index].runtime
     }
 }
 
 impl Drop for CoreAssignment {
     fn drop(&mut self) {
-        self.cores.0[self.at].connections.fetch_sub(1, Ordering::Relaxed);
+        self.cores.0[self.index].connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -141,8 +141,8 @@ mod tests {
         let mut places: Vec<CoreAssignment> = (0..3 * core_count()).filter_map(|_| cores.assign()).collect();
         let load = || cores.0.iter().map(|core| core.connections.load(Ordering::Relaxed)).collect::<Vec<_>>();
         assert_eq!(load(), vec![3; core_count()]);
-        places.retain(|place| place.at != 0);
-        assert_eq!(cores.assign().map(|place| place.at), Some(0), "the one that has none");
+        places.retain(|place| place.index != 0);
+        assert_eq!(cores.assign().map(|place| place.index), Some(0), "the one that has none");
 
         let (at, told) = mpsc::channel();
         for place in &places {
@@ -154,7 +154,7 @@ mod tests {
         }
         drop(at);
         let heres: BTreeSet<usize> = told.iter().take(places.len()).collect();
-        assert_eq!(heres, places.iter().map(|place| place.at + 1).collect());
+        assert_eq!(heres, places.iter().map(|place| place.index + 1).collect());
         drop(threads);
         assert!(told.recv().is_err(), "what they ran is gone");
         assert!(Cores::default().assign().is_none());

@@ -44,11 +44,11 @@ pub struct DecisionRecorder(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     journal: Journal,
-    is_wanted: bool,
-    has_room: AtomicBool,
+    is_enabled: bool,
+    has_disk_space: AtomicBool,
     /// The boot clock time of the next disk space check.
-    look_us: AtomicU64,
-    flood: Mutex<RejectionWindow>,
+    next_disk_check_us: AtomicU64,
+    window: Mutex<RejectionWindow>,
 }
 
 /// The key that identifies identical rejections. It contains only values of which a client cannot invent an unlimited
@@ -59,7 +59,7 @@ type RejectionKey = (CallerIds, &'static str, Option<Arc<str>>, Option<Box<Reach
 #[derive(Debug, Default)]
 struct RejectionWindow {
     second: u64,
-    all: u64,
+    total: u64,
     written: HashMap<RejectionKey, u64>,
     /// The first rejection of each group that is only counted, with the number of rejections that followed it.
     counted: HashMap<RejectionKey, Decision>,
@@ -69,17 +69,24 @@ impl DecisionRecorder {
     pub(crate) fn new(journal: Journal, is_enabled: bool) -> Self {
         let has_room = AtomicBool::new(true);
         let look_us = AtomicU64::new(0);
-        Self(Arc::new(Inner { journal, is_wanted: is_enabled, has_room, look_us, flood: Mutex::default() }))
+        Self(Arc::new(Inner {
+            journal,
+            is_enabled,
+            has_disk_space: has_room,
+            next_disk_check_us: look_us,
+            window: Mutex::default(),
+        }))
     }
 
     /// Returns whether the configuration enables the recording of decisions.
     pub fn is_enabled(&self) -> bool {
-        self.0.is_wanted
+        self.0.is_enabled
     }
 
     /// Returns whether decisions are recorded at the boot clock time `now_us`.
     pub(crate) fn is_recording(&self, now_us: u64) -> bool {
-        let Inner { journal, is_wanted, has_room, look_us, .. } = &*self.0;
+        let Inner { journal, is_enabled: is_wanted, has_disk_space: has_room, next_disk_check_us: look_us, .. } =
+            &*self.0;
         if *is_wanted && now_us >= look_us.load(Ordering::Relaxed) {
             look_us.store(now_us + SECOND_US, Ordering::Relaxed);
             let has_space = journal.disk().is_none_or(|(free_bytes, _)| free_bytes >= FREE_DISK_MIN)
@@ -96,7 +103,7 @@ impl DecisionRecorder {
 
     /// Records that a client disconnected while its request was queued.
     pub fn record_disconnect(&self, decision: Decision) {
-        self.record_rejection(Decision { call: FINAL_ATTEMPT, ..decision }, "left");
+        self.record_rejection(Decision { attempt: FINAL_ATTEMPT, ..decision }, "left");
     }
 
     /// Records that the gateway responded to a request with its own error.
@@ -105,20 +112,20 @@ impl DecisionRecorder {
             context.decision.as_deref().cloned().unwrap_or_else(|| pre_admission_decision(context, error));
         let (status, reason) = envelope::status_and_reason(error);
         let rejection =
-            decisions::RecordedError { status, reason: reason.into(), sentence: sanitized_message(error).into() };
-        decision.head.refusal = Some(Box::new(rejection));
+            decisions::RecordedError { status, reason: reason.into(), message: sanitized_message(error).into() };
+        decision.head.rejection = Some(Box::new(rejection));
         // The request might have waited for a limit and then been rejected for another reason.
-        decision.head.limit.take_if(|_| !matches!(error, Error::Refused(_)));
+        decision.head.limit.take_if(|_| !matches!(error, Error::Rejected(_)));
         let known =
-            if let AttemptEnd::Refused(known) = decision.facts.end { known } else { RejectionDetails::default() };
+            if let AttemptEnd::Rejected(known) = decision.details.end { known } else { RejectionDetails::default() };
         let retry_ms = error.retry_after().map_or(0, |after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
-        (decision.call, decision.facts.end) =
-            (FINAL_ATTEMPT, AttemptEnd::Refused(RejectionDetails { retry_ms, ..known }));
+        (decision.attempt, decision.details.end) =
+            (FINAL_ATTEMPT, AttemptEnd::Rejected(RejectionDetails { retry_ms, ..known }));
         self.record_rejection(decision, reason);
     }
 
     fn record_rejection(&self, decision: Decision, reason: &'static str) {
-        let mut window = self.0.flood.lock();
+        let mut window = self.0.window.lock();
         let was_empty = window.counted.is_empty();
         let single = window.keep_or_count(boot_us() / SECOND_US, decision, reason);
         let starts_counting = was_empty && !window.counted.is_empty();
@@ -135,7 +142,7 @@ impl DecisionRecorder {
 
     /// Writes the rejections that have only been counted so far.
     pub fn write_counted(&self) {
-        let counted = std::mem::take(&mut self.0.flood.lock().counted);
+        let counted = std::mem::take(&mut self.0.window.lock().counted);
         counted.into_values().for_each(|decision| self.write(decision));
     }
 
@@ -150,24 +157,24 @@ impl RejectionWindow {
     /// Returns the decision if it should be recorded individually. Otherwise, counts it and returns `None`.
     fn keep_or_count(&mut self, second: u64, decision: Decision, reason: &'static str) -> Option<Decision> {
         if self.second != second {
-            (self.second, self.all) = (second, 0);
+            (self.second, self.total) = (second, 0);
             self.written.clear();
         }
-        let Head { who, terms, limit, .. } = &decision.head;
+        let Head { caller: who, params: terms, limit, .. } = &decision.head;
         let group = (*who, reason, terms.pool.clone(), limit.clone());
         let written = self.written.entry(group.clone()).or_default();
         // The first rejection of each group is always recorded, so one caller's flood cannot hide another caller's
         // occasional rejections.
         let maximum = if who.key.is_some() { IDENTICAL_REJECTIONS_MAX } else { ANONYMOUS_REJECTIONS_MAX };
-        let is_rejection = matches!(decision.facts.end, AttemptEnd::Refused(_));
-        if !is_rejection || *written == 0 || *written < maximum && self.all < TOTAL_REJECTIONS_MAX {
-            (*written, self.all) = (*written + 1, self.all + 1);
+        let is_rejection = matches!(decision.details.end, AttemptEnd::Rejected(_));
+        if !is_rejection || *written == 0 || *written < maximum && self.total < TOTAL_REJECTIONS_MAX {
+            (*written, self.total) = (*written + 1, self.total + 1);
             return Some(decision);
         }
         match self.counted.get_mut(&group) {
-            Some(Decision { at_us, facts: DecisionDetails { end: AttemptEnd::Refused(first), .. }, .. }) => {
-                first.more += 1;
-                first.more_within_us = first.more_within_us.max(decision.at_us.saturating_sub(*at_us));
+            Some(Decision { at_us, details: DecisionDetails { end: AttemptEnd::Rejected(first), .. }, .. }) => {
+                first.repeats += 1;
+                first.repeats_within_us = first.repeats_within_us.max(decision.at_us.saturating_sub(*at_us));
             }
             _ => drop(self.counted.insert(group, decision)),
         }
@@ -188,11 +195,15 @@ fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
     };
     let terms = DecisionParams { model, pool: context.pool.clone(), ..DecisionParams::default() };
     Decision {
-        head: Head { who: context.caller.as_deref().map(caller_ids).unwrap_or_default(), terms, ..Head::default() },
+        head: Head {
+            caller: context.caller.as_deref().map(caller_ids).unwrap_or_default(),
+            params: terms,
+            ..Head::default()
+        },
         request: context.arrival.id.0,
-        call: FINAL_ATTEMPT,
+        attempt: FINAL_ATTEMPT,
         at_us: wall_us(),
-        facts: DecisionDetails { size: None, wait: Wait::default(), end: AttemptEnd::Left },
+        details: DecisionDetails { size: None, wait: Wait::default(), end: AttemptEnd::ClientDisconnected },
     }
 }
 
@@ -202,12 +213,12 @@ fn sanitized_message(error: &Error) -> String {
         Error::Invalid { param: Some(param), .. } => return format!("`{}` is invalid", truncate_input(param)),
         Error::Invalid { param: None, .. } => "the request is invalid",
         Error::Rule { .. } => "a guardrail or request policy blocked the request",
-        Error::Refused(Rejection::SessionEnded { .. }) => "the request's session has ended",
-        Error::Refused(Rejection::QueueFull { .. }) => "the queue was full",
-        Error::Refused(Rejection::QueueTimeout { .. }) => "the request timed out in the queue",
-        Error::Refused(Rejection::NeverFits { .. }) => "the request is larger than the limit allows",
-        Error::Refused(Rejection::Held { .. }) => "the remaining quota was reserved by requests in progress",
-        Error::Refused(Rejection::Tenant { .. }) => "the limit was reached",
+        Error::Rejected(Rejection::SessionEnded { .. }) => "the request's session has ended",
+        Error::Rejected(Rejection::QueueFull { .. }) => "the queue was full",
+        Error::Rejected(Rejection::QueueTimeout { .. }) => "the request timed out in the queue",
+        Error::Rejected(Rejection::NeverFits { .. }) => "the request is larger than the limit allows",
+        Error::Rejected(Rejection::QuotaReserved { .. }) => "the remaining quota was reserved by requests in progress",
+        Error::Rejected(Rejection::Tenant { .. }) => "the limit was reached",
         other => {
             let message = other.to_string();
             let cause = message.split(" Try again").next().unwrap_or_default();
@@ -226,9 +237,15 @@ mod tests {
         let facts = DecisionDetails {
             size: None,
             wait: Wait::default(),
-            end: AttemptEnd::Refused(RejectionDetails::default()),
+            end: AttemptEnd::Rejected(RejectionDetails::default()),
         };
-        Decision { head: Head { who, ..Head::default() }, request: [0; 16], call: FINAL_ATTEMPT, at_us, facts }
+        Decision {
+            head: Head { caller: who, ..Head::default() },
+            request: [0; 16],
+            attempt: FINAL_ATTEMPT,
+            at_us,
+            details: facts,
+        }
     }
 
     #[test]
@@ -241,7 +258,7 @@ mod tests {
         assert_eq!([1, 2, 3].map(|key| written(1, Some(key), 5_000)), [1_000, 1_000, 900]);
         assert_eq!(written(1, Some(4), 2), 1, "the first of each is written");
         assert_eq!(written(2, Some(1), 10), 10);
-        let mut counts: Vec<u64> = flood.counted.values().map(|decision| decision.facts.count()).collect();
+        let mut counts: Vec<u64> = flood.counted.values().map(|decision| decision.details.count()).collect();
         counts.sort_unstable();
         assert_eq!(counts, [1, 400, 4_000, 4_000, 4_100]);
     }

@@ -163,14 +163,14 @@ fn ceil_units(span: Duration, unit: Duration) -> u64 {
 fn classify(error: &Error) -> ErrorClass {
     let invalid = "invalid_request_error";
     let (status, kind, code) = match error {
-        Error::Invalid { .. } | Error::BodyBroken => (StatusCode::BAD_REQUEST, invalid, None),
+        Error::Invalid { .. } | Error::BodyInterrupted => (StatusCode::BAD_REQUEST, invalid, None),
         Error::ContextLength { .. } => (StatusCode::BAD_REQUEST, invalid, Some("context_length_exceeded")),
         Error::NoKey | Error::BadKey | Error::BadToken { .. } => {
             (StatusCode::UNAUTHORIZED, invalid, Some("invalid_api_key"))
         }
         Error::Payer(PayerError::StoresDown) => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
-        Error::Payer(PayerError::TooLong) => (StatusCode::BAD_REQUEST, invalid, None),
-        Error::Payer(PayerError::PersonRefused) => (StatusCode::FORBIDDEN, invalid, Some("user_suspended")),
+        Error::Payer(PayerError::NameTooLong) => (StatusCode::BAD_REQUEST, invalid, None),
+        Error::Payer(PayerError::EndUserRejected) => (StatusCode::FORBIDDEN, invalid, Some("user_suspended")),
         Error::Payer(PayerError::NotMember | PayerError::NoModels) => {
             (StatusCode::FORBIDDEN, invalid, Some("team_not_allowed"))
         }
@@ -180,11 +180,13 @@ fn classify(error: &Error) -> ErrorClass {
         Error::AddressNotAllowed { .. } => (StatusCode::FORBIDDEN, invalid, Some("ip_not_allowed")),
         Error::UnknownModel { .. } => (StatusCode::NOT_FOUND, invalid, Some("model_not_found")),
         Error::NoPrice { .. } => (StatusCode::BAD_REQUEST, invalid, Some("model_without_price")),
-        Error::NoSuchKind { .. } => (StatusCode::BAD_REQUEST, invalid, Some("kind_not_supported")),
+        Error::UnsupportedEndpoint { .. } => (StatusCode::BAD_REQUEST, invalid, Some("kind_not_supported")),
         Error::NotScreened => (StatusCode::BAD_REQUEST, invalid, Some("firewall_blocked")),
         // This is OpenAI's code, which makes Codex reconnect. Source: `codex-api/src/endpoint/responses_websocket.rs`.
-        Error::SocketEnds => (StatusCode::BAD_REQUEST, invalid, Some("websocket_connection_limit_reached")),
-        Error::UnknownPrevious { .. } => (StatusCode::BAD_REQUEST, invalid, Some("previous_response_not_found")),
+        Error::SocketClosing => (StatusCode::BAD_REQUEST, invalid, Some("websocket_connection_limit_reached")),
+        Error::UnknownPreviousResponse { .. } => {
+            (StatusCode::BAD_REQUEST, invalid, Some("previous_response_not_found"))
+        }
         Error::UnknownResponse { .. } | Error::UnknownObject { .. } => {
             (StatusCode::NOT_FOUND, invalid, Some("not_found"))
         }
@@ -198,56 +200,54 @@ fn classify(error: &Error) -> ErrorClass {
         Error::BodyTooLarge { .. } | Error::NeedsTooMuchMemory { .. } => {
             (StatusCode::PAYLOAD_TOO_LARGE, invalid, Some("request_too_large"))
         }
-        Error::NoMemory { is_of_key: true, .. } => {
+        Error::NoMemory { is_key_limit: true, .. } => {
             (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded"))
         }
-        Error::NoMemory { is_of_key: false, .. } => {
+        Error::NoMemory { is_key_limit: false, .. } => {
             (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded"))
         }
         Error::BodyTimeout => (StatusCode::REQUEST_TIMEOUT, invalid, Some("request_timeout")),
-        Error::Refused(rejection) => classify_rejection(rejection),
-        Error::KeyReused => (StatusCode::BAD_REQUEST, invalid, Some("idempotency_key_reused")),
+        Error::Rejected(rejection) => classify_rejection(rejection),
+        Error::IdempotencyKeyReused => (StatusCode::BAD_REQUEST, invalid, Some("idempotency_key_reused")),
         Error::OutcomeUnknown => (StatusCode::CONFLICT, invalid, Some("idempotency_outcome_unknown")),
         Error::KeysUnavailable
-        | Error::KeysUndecided
+        | Error::IdempotencyUnavailable
         | Error::ResponsesUnavailable
         | Error::BatchesUnavailable { .. }
         | Error::RulesUnavailable
         | Error::JournalUnavailable
-        | Error::UploadUnwritten
-        | Error::NoRoom
+        | Error::UploadWriteFailed
+        | Error::NoFileDescriptors
         | Error::NodeOverloaded
         | Error::Shed
         | Error::Draining => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("overloaded")),
         Error::UpstreamBusy { .. } => (StatusCode::TOO_MANY_REQUESTS, "requests", Some("rate_limit_exceeded")),
-        Error::UpstreamWithoutCredit => {
-            (StatusCode::TOO_MANY_REQUESTS, "insufficient_quota", Some("insufficient_quota"))
-        }
+        Error::UpstreamOutOfCredit => (StatusCode::TOO_MANY_REQUESTS, "insufficient_quota", Some("insufficient_quota")),
         Error::CircuitOpen { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("circuit_open")),
         Error::UpstreamKey => (StatusCode::BAD_GATEWAY, "server_error", Some("upstream_key_refused")),
         Error::UpstreamToken | Error::UpstreamProject => {
             (StatusCode::BAD_GATEWAY, "server_error", Some("upstream_identity_unavailable"))
         }
         Error::UpstreamUnreachable => (StatusCode::BAD_GATEWAY, "server_error", Some("upstream_unreachable")),
-        Error::UpstreamCut | Error::UpstreamClosed | Error::UpstreamBroken(_) => {
+        Error::UpstreamInterrupted | Error::UpstreamClosed | Error::UpstreamBroken(_) => {
             (StatusCode::BAD_GATEWAY, "server_error", Some("upstream_broken"))
         }
         Error::UpstreamTimeout => (StatusCode::GATEWAY_TIMEOUT, "server_error", Some("upstream_timeout")),
         Error::NoSupplier { .. } => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("no_supplier")),
         Error::BadPass { .. } => (StatusCode::UNAUTHORIZED, invalid, Some("bad_pass")),
         Error::PassSpent => (StatusCode::PAYMENT_REQUIRED, "insufficient_quota", Some("pass_spent")),
-        Error::TakenBack => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("capacity_taken_back")),
+        Error::Preempted => (StatusCode::SERVICE_UNAVAILABLE, "server_error", Some("capacity_taken_back")),
         Error::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "server_error", Some("internal_error")),
     };
     let param = match error {
         Error::Invalid { param, .. } => param.clone(),
         Error::ContextLength { .. } => Some("messages".into()),
-        Error::UnknownPrevious { .. } => Some("previous_response_id".into()),
-        Error::KeyReused | Error::OutcomeUnknown => Some("Idempotency-Key".into()),
+        Error::UnknownPreviousResponse { .. } => Some("previous_response_id".into()),
+        Error::IdempotencyKeyReused | Error::OutcomeUnknown => Some("Idempotency-Key".into()),
         Error::UnknownModel { .. }
         | Error::ModelNotAllowed { .. }
         | Error::NoPrice { .. }
-        | Error::NoSuchKind { .. } => Some("model".into()),
+        | Error::UnsupportedEndpoint { .. } => Some("model".into()),
         _ => None,
     };
     let is_final = kind == "insufficient_quota";
@@ -266,7 +266,7 @@ fn classify_rejection(rejection: &Rejection) -> (StatusCode, &'static str, Optio
         Rejection::QueueFull { dimension, .. }
         | Rejection::QueueTimeout { dimension, .. }
         // Other requests have temporarily reserved the remaining quota.
-        | Rejection::Held { dimension, .. }
+        | Rejection::QuotaReserved { dimension, .. }
         | Rejection::Tenant { dimension, .. } => {
             (StatusCode::TOO_MANY_REQUESTS, kind(dimension), Some("rate_limit_exceeded"))
         }
@@ -295,11 +295,12 @@ fn body(error: &Error, subject: &Subject<'_>, class: &ErrorClass, family: Family
 /// conversation automatically.
 fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> String {
     let words = match *error {
-        Error::ContextLength { most, prompt, output, .. } => {
-            ContextOverflow { prompt: Some(prompt), output: Some(output), most: Some(most) }.client_message(family)
+        Error::ContextLength { limit: most, prompt, output, .. } => {
+            ContextOverflow { prompt: Some(prompt), output: Some(output), context_window: Some(most) }
+                .client_message(family)
         }
         // SDKs and chat servers show only the message, and `gateway why` needs the request ID.
-        Error::Refused(_) => Some(format!("{} (request {id})", error.describe(subject))),
+        Error::Rejected(_) => Some(format!("{} (request {id})", error.describe(subject))),
         _ => None,
     };
     words.unwrap_or_else(|| error.describe(subject))
@@ -330,7 +331,7 @@ mod tests {
     #[test]
     fn a_rejection_carries_the_actual_retry_delay_rounded_up() {
         let retry_after = Duration::from_micros(1_200_300);
-        let error = Error::Refused(Rejection::QueueFull { dimension: Dimension::Concurrent, retry_after });
+        let error = Error::Rejected(Rejection::QueueFull { dimension: Dimension::Concurrent, retry_after });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
         assert_eq!(response.status(), 429);
         assert_eq!(response.headers()["retry-after"], "2");
@@ -348,7 +349,7 @@ mod tests {
             for refusal in
                 [Rejection::QueueFull { dimension, retry_after }, Rejection::QueueTimeout { dimension, retry_after }]
             {
-                assert_eq!(written(&Error::Refused(refusal), Family::Openai)["error"]["type"], kind);
+                assert_eq!(written(&Error::Rejected(refusal), Family::Openai)["error"]["type"], kind);
             }
         }
     }
@@ -357,11 +358,11 @@ mod tests {
     fn an_exhausted_daily_quota_tells_clients_not_to_retry() {
         let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
         let retry_after = Duration::from_secs(7_000);
-        let error = Error::Refused(Rejection::Tenant {
+        let error = Error::Rejected(Rejection::Tenant {
             scope,
             dimension: Dimension::Quota(QuotaWindow::Day.tokens()),
             retry_after,
-            most: Some(200_000),
+            limit: Some(200_000),
             shortfall: None,
         });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
@@ -374,7 +375,7 @@ mod tests {
     fn a_daily_quota_reserved_by_running_requests_suggests_a_quick_retry() {
         let scope = Scope { kind: ScopeKind::Team, id: [0; 16] };
         let dimension = Dimension::Quota(QuotaWindow::Day.budget());
-        let error = Error::Refused(Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) });
+        let error = Error::Rejected(Rejection::QuotaReserved { scope, dimension, retry_after: Duration::from_secs(1) });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
         assert_eq!((response.status().as_u16(), &response.headers()["retry-after"]), (429, &HeaderValue::from(1)));
         assert!(!response.headers().contains_key("x-should-retry"));
@@ -389,10 +390,10 @@ mod tests {
 
     #[test]
     fn an_oversized_request_error_names_the_setting_that_would_admit_it() {
-        let error = Error::Refused(Rejection::NeverFits {
+        let error = Error::Rejected(Rejection::NeverFits {
             dimension: Dimension::Tokens,
-            most: 30_000,
-            of: LimitOwner::Model,
+            limit: 30_000,
+            owner: LimitOwner::Model,
             oversize: None,
         });
         assert_eq!(classify(&error).code, Some("request_exceeds_limit"));
@@ -401,11 +402,11 @@ mod tests {
         // No API key setting helps while the key cannot be looked up.
         let error = Rejection::NeverFits {
             dimension: Dimension::Tokens,
-            most: 100,
-            of: LimitOwner::UncheckedKeys,
+            limit: 100,
+            owner: LimitOwner::UncheckedKeys,
             oversize: None,
         };
-        let message = Error::Refused(error).to_string();
+        let message = Error::Rejected(error).to_string();
         assert!(message.contains("cannot verify API keys") && !message.contains('`'), "{message}");
     }
 
@@ -415,7 +416,7 @@ mod tests {
             let body = written(error, family);
             assert!(body["error"]["message"].as_str().unwrap().contains(phrase), "{body}");
         };
-        let too_long = |prompt: u64| Error::ContextLength { most: 8_000, needed: prompt + 500, prompt, output: 500 };
+        let too_long = |prompt: u64| Error::ContextLength { limit: 8_000, needed: prompt + 500, prompt, output: 500 };
         // Codex matches the code, and LiteLLM matches OpenAI's wording.
         assert_eq!(written(&too_long(9_000), Family::Openai)["error"]["code"], "context_length_exceeded");
         assert_has(&too_long(9_000), Family::Openai, "This model's maximum context length is 8000 tokens");
@@ -428,7 +429,7 @@ mod tests {
         let rejected = |dimension: Dimension, millis: u64| {
             let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
             let retry_after = Duration::from_millis(millis);
-            Error::Refused(Rejection::Tenant { scope, dimension, retry_after, most: Some(10), shortfall: None })
+            Error::Rejected(Rejection::Tenant { scope, dimension, retry_after, limit: Some(10), shortfall: None })
         };
         for family in Family::ALL {
             // Applications built on the OpenAI and Gemini SDKs match this phrase to stop retrying.
@@ -451,6 +452,6 @@ mod tests {
         );
         assert_eq!(written(&error, Family::Anthropic)["error"]["type"], "not_found_error");
         assert_eq!(written(&error, Family::Gemini)["error"]["status"], "NOT_FOUND");
-        assert_eq!(written(&Error::UpstreamCut, Family::Openai)["error"]["code"], "upstream_broken");
+        assert_eq!(written(&Error::UpstreamInterrupted, Family::Openai)["error"]["code"], "upstream_broken");
     }
 }

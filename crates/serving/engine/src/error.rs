@@ -29,12 +29,12 @@ pub enum Error {
     },
     /// The input and output tokens together exceed the model's context length.
     #[error(
-        "This model's maximum context length is {most} tokens. However, you requested {needed} tokens ({prompt} in \
+        "This model's maximum context length is {limit} tokens. However, you requested {needed} tokens ({prompt} in \
          the messages, {output} in the completion). Shorten the messages or lower the output token limit."
     )]
     ContextLength {
         /// The model's maximum context length.
-        most: u64,
+        limit: u64,
         /// The total number of tokens that the request needs.
         needed: u64,
         /// The input tokens in `needed`.
@@ -49,10 +49,10 @@ pub enum Error {
     #[error("Incorrect API key provided. Check that the key is complete and has not expired or been revoked.")]
     BadKey,
     /// An SSO token was rejected. The reason is not a secret of the gateway, so the message includes it.
-    #[error("The access token was rejected: {why}.")]
+    #[error("The access token was rejected: {reason}.")]
     BadToken {
         /// The reason why the token was rejected.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The request cannot be served for the user or team that it specifies.
     #[error(transparent)]
@@ -117,7 +117,7 @@ pub enum Error {
          an OpenAI-compatible API.",
         truncate_input(model)
     )]
-    NoSuchKind {
+    UnsupportedEndpoint {
         /// The requested model.
         model: String,
         /// The endpoint type.
@@ -132,13 +132,13 @@ pub enum Error {
     /// A WebSocket connection is closing between two responses, because its node is shutting down or the connection is
     /// an hour old.
     #[error("This WebSocket connection is closing. Open a new connection and send the request again.")]
-    SocketEnds,
+    SocketClosing,
     /// The uploaded files cannot be written to disk.
     #[error("This gateway node cannot accept file uploads because its disk is full or failing. Try again later.")]
-    UploadUnwritten,
+    UploadWriteFailed,
     /// The previous response that the request continues from is not stored or is incomplete.
     #[error("Previous response with id '{}' not found.", truncate_input(id))]
-    UnknownPrevious {
+    UnknownPreviousResponse {
         /// The requested response ID.
         id: String,
     },
@@ -149,22 +149,22 @@ pub enum Error {
         id: String,
     },
     /// The caller has no such file or batch.
-    #[error("No {what} with ID \"{}\" was found.", truncate_input(id))]
+    #[error("No {object_type} with ID \"{}\" was found.", truncate_input(id))]
     UnknownObject {
         /// The type of the requested object.
-        what: &'static str,
+        object_type: &'static str,
         /// The requested object ID.
         id: String,
     },
     /// Files and batches are unavailable.
-    #[error("Files and batches are temporarily unavailable because {why}. Try again later.")]
+    #[error("Files and batches are temporarily unavailable because {reason}. Try again later.")]
     BatchesUnavailable {
         /// The component that is failing.
-        why: &'static str,
+        reason: &'static str,
     },
     /// A different request has used the same idempotency key.
     #[error("This Idempotency-Key was already used for a different request. Use a new key for each distinct request.")]
-    KeyReused,
+    IdempotencyKeyReused,
     /// An earlier request used this idempotency key, and its response is unavailable.
     #[error(
         "The outcome of the original request with this Idempotency-Key is unknown, because the node that handled it \
@@ -173,7 +173,7 @@ pub enum Error {
     OutcomeUnknown,
     /// The cluster cannot decide which request owns an idempotency key.
     #[error("The gateway cannot check the Idempotency-Key right now. Try again in 1 s.")]
-    KeysUndecided,
+    IdempotencyUnavailable,
     /// Stored responses are unavailable.
     #[error("Stored responses are temporarily unavailable. Try again in 1 s.")]
     ResponsesUnavailable,
@@ -247,10 +247,10 @@ pub enum Error {
         limit: usize,
     },
     /// Queued and running requests have exhausted the memory budget for bodies.
-    #[error("{} {}", no_memory_message(*is_of_key), retry_in(*retry_after))]
+    #[error("{} {}", no_memory_message(*is_key_limit), retry_in(*retry_after))]
     NoMemory {
         /// Whether only this API key's share of the budget is exhausted.
-        is_of_key: bool,
+        is_key_limit: bool,
         /// The time until memory might be available.
         retry_after: Duration,
     },
@@ -259,10 +259,10 @@ pub enum Error {
     BodyTimeout,
     /// The request body was interrupted.
     #[error("The connection was interrupted before the full request body arrived. Send the request again.")]
-    BodyBroken,
+    BodyInterrupted,
     /// Admission control rejected the request.
     #[error("{}", rejection_message(.0, &Subject::default()))]
-    Refused(Rejection),
+    Rejected(Rejection),
     /// The key stores are unreachable, and no cache layer has the API key.
     #[error("The gateway cannot verify your API key because the key store is unavailable. Try again in 1 s.")]
     KeysUnavailable,
@@ -280,7 +280,7 @@ pub enum Error {
     },
     /// The provider account is out of credit. The request was not sent.
     #[error("The provider account for this model is out of credit. Ask an administrator to add credit to the account.")]
-    UpstreamWithoutCredit,
+    UpstreamOutOfCredit,
     /// The target's circuit breaker is open after repeated failures. The request was not sent.
     #[error(
         "This model is unavailable after repeated provider errors (circuit breaker open). {}",
@@ -292,7 +292,7 @@ pub enum Error {
     },
     /// The process has reached its limit on open file descriptors, so it cannot open a connection.
     #[error("This gateway node has reached its limit on open connections. Try again in 1 s.")]
-    NoRoom,
+    NoFileDescriptors,
     /// The provider rejected the gateway's credentials. The client's API key was valid.
     #[error(
         "The provider rejected the gateway's credentials for this model. Your own API key is valid. Ask an \
@@ -327,28 +327,28 @@ pub enum Error {
     UpstreamClosed,
     /// The provider interrupted the response.
     #[error("The provider's response was interrupted before it was complete. Try again.")]
-    UpstreamCut,
+    UpstreamInterrupted,
     /// The provider's response is unusable.
     #[error("The provider's response {0}. Try again, and contact an administrator if the problem persists.")]
     UpstreamBroken(&'static str),
     /// No marketplace supplier can serve this request or this caller.
-    #[error("No marketplace supplier can serve this request: {why}.")]
+    #[error("No marketplace supplier can serve this request: {reason}.")]
     NoSupplier {
         /// The reason why no supplier is available.
-        why: String,
+        reason: String,
     },
     /// A buyer's pass or request signature is not valid for this gateway.
-    #[error("The marketplace pass was rejected. {}.", capitalize(why.trim_end_matches('.')))]
+    #[error("The marketplace pass was rejected. {}.", capitalize(reason.trim_end_matches('.')))]
     BadPass {
         /// The reason why the pass was rejected.
-        why: String,
+        reason: String,
     },
     /// A buyer's pass has reached its spending limit.
     #[error("This marketplace pass has reached its spending limit. Request a new pass from the marketplace.")]
     PassSpent,
     /// A buyer's response was cut off because one of the gateway's own requests needs the capacity.
     #[error("The marketplace supplier stopped this request because it needs the capacity itself. Try again.")]
-    TakenBack,
+    Preempted,
     /// The gateway has hit an internal bug.
     #[error(
         "The gateway encountered an internal error. Try again, and give the request ID to an administrator if \
@@ -374,10 +374,10 @@ impl Error {
     /// Returns the message for the client, with the names and limits that `subject` adds.
     pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
         match self {
-            Self::Refused(rejection) => rejection_message(rejection, subject),
+            Self::Rejected(rejection) => rejection_message(rejection, subject),
             Self::OutsideRegions { regions } => outside_regions(regions, subject),
             Self::UpstreamBusy { .. }
-            | Self::UpstreamWithoutCredit
+            | Self::UpstreamOutOfCredit
             | Self::CircuitOpen { .. }
             | Self::UpstreamKey
             | Self::UpstreamToken
@@ -399,27 +399,27 @@ impl Error {
     /// Returns the time until a retry might succeed, if known.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Refused(
+            Self::Rejected(
                 Rejection::QueueFull { retry_after, .. }
                 | Rejection::QueueTimeout { retry_after, .. }
                 | Rejection::Tenant { retry_after, .. }
-                | Rejection::Held { retry_after, .. }
+                | Rejection::QuotaReserved { retry_after, .. }
                 | Rejection::Unavailable { retry_after },
             )
             | Self::UpstreamBusy { retry_after }
             | Self::NoMemory { retry_after, .. }
             | Self::CircuitOpen { retry_after } => Some(*retry_after),
-            Self::Refused(Rejection::UpgradePending)
+            Self::Rejected(Rejection::UpgradePending)
             | Self::KeysUnavailable
-            | Self::KeysUndecided
+            | Self::IdempotencyUnavailable
             | Self::ResponsesUnavailable
             | Self::BatchesUnavailable { .. }
             | Self::JournalUnavailable
-            | Self::UploadUnwritten
-            | Self::NoRoom
+            | Self::UploadWriteFailed
+            | Self::NoFileDescriptors
             | Self::NodeOverloaded
             | Self::Shed
-            | Self::TakenBack
+            | Self::Preempted
             | Self::Draining => Some(Duration::from_secs(1)),
             _ => None,
         }
@@ -428,7 +428,7 @@ impl Error {
 
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {
-        Self::Refused(rejection)
+        Self::Rejected(rejection)
     }
 }
 

@@ -37,9 +37,9 @@ pub enum RequestOutcome {
     /// The response had a 2xx status and was sent completely.
     Ok,
     /// The response had a non-2xx status.
-    Refused,
+    Rejected,
     /// The response was interrupted.
-    Cut,
+    Interrupted,
 }
 
 /// All metrics of this crate, and the registry to which other crates add their metrics.
@@ -57,17 +57,17 @@ pub struct Metrics {
     degraded: IntGaugeVec,
     starvation_prevented: IntCounter,
     overrun_tokens: IntCounter,
-    pub counting: TokenAccuracy,
+    pub token_accuracy: TokenAccuracy,
     tool_loops: [IntCounter; 2],
     overhead: Histogram,
     /// The upstream time to the first byte and to the last byte, by target.
     upstream: [HistogramVec; 2],
-    ended: [IntCounter; 3],
+    outcomes: [IntCounter; 3],
     tokens: [IntCounter; 2],
     lease_age: Gauge,
     inversion: Gauge,
     retries: IntCounterVec,
-    left_out: IntCounterVec,
+    dropped_fields: IntCounterVec,
     pub in_flight: Gauge,
     pub body_bytes: Gauge,
 }
@@ -201,13 +201,13 @@ impl Metrics {
                 "tokligence_reservation_overrun_tokens_total",
                 "Tokens used in excess of the amount reserved.",
             )?,
-            counting: TokenAccuracy::new(&registry)?,
+            token_accuracy: TokenAccuracy::new(&registry)?,
             tool_loops: ["warned", "refused"].map(|action| loops.with_label_values(&[action])),
             overhead,
             upstream: [first_byte, whole],
-            ended: ["ok", "refused", "cut"].map(|outcome| outcomes.with_label_values(&[outcome])),
+            outcomes: ["ok", "refused", "cut"].map(|outcome| outcomes.with_label_values(&[outcome])),
             tokens: ["prompt", "completion"].map(|kind| tokens.with_label_values(&[kind])),
-            left_out: counters(
+            dropped_fields: counters(
                 "tokligence_request_members_left_out_total",
                 "Request fields dropped in translation because the model does not support them, by OpenAI field name.",
                 &["member"],
@@ -253,7 +253,7 @@ impl Metrics {
     pub fn record_dropped_fields(&self, members: &[Cow<'static, str>]) {
         for member in members {
             let label = if let Cow::Borrowed(known) = member { known } else { "other" };
-            self.left_out.with_label_values(&[label]).inc();
+            self.dropped_fields.with_label_values(&[label]).inc();
         }
     }
 
@@ -274,7 +274,7 @@ impl Metrics {
     }
 
     pub fn record_outcome(&self, outcome: RequestOutcome) {
-        self.ended[outcome as usize].inc();
+        self.outcomes[outcome as usize].inc();
     }
 
     pub fn record_settlement(&self, prompt: u64, completion: u64, reserved: u64) {

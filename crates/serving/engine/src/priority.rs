@@ -28,19 +28,19 @@ const HEADER_VALUE_MAX: u8 = 31;
 pub struct Priorities {
     levels: u8,
     /// The priority of every request when priorities are disabled.
-    only: Option<Priority>,
+    fixed: Option<Priority>,
 }
 
 impl Priorities {
     /// Reads the priority levels from the scheduling configuration.
     pub(crate) fn from_config(scheduling: &Scheduling) -> Self {
         let only = (!scheduling.priority_enabled).then_some(Priority(scheduling.default_priority));
-        Self { levels: scheduling.priority_levels, only }
+        Self { levels: scheduling.priority_levels, fixed: only }
     }
 
     /// Returns whether priority scheduling is enabled.
     pub fn are_enabled(self) -> bool {
-        self.only.is_none()
+        self.fixed.is_none()
     }
 }
 
@@ -49,7 +49,7 @@ impl Priorities {
 pub struct ScheduledPriorities {
     /// Whether any scheduled priority is in effect. If not, requests skip the lookup.
     is_set: AtomicBool,
-    of: RwLock<Arc<BTreeMap<TimedSubject, Priority>>>,
+    by_subject: RwLock<Arc<BTreeMap<TimedSubject, Priority>>>,
 }
 
 impl ScheduledPriorities {
@@ -66,7 +66,7 @@ impl ScheduledPriorities {
         });
         let active: BTreeMap<_, _> = active.collect();
         self.is_set.store(!active.is_empty(), Ordering::Release);
-        *self.of.write() = Arc::new(active);
+        *self.by_subject.write() = Arc::new(active);
     }
 
     /// Returns the scheduled priority of a caller's key, if any.
@@ -77,7 +77,7 @@ impl ScheduledPriorities {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
         }
-        let by_subject = self.of.read().clone();
+        let by_subject = self.by_subject.read().clone();
         let key = TimedSubject::Tenant(Scope { kind: ScopeKind::Key, id: caller.key_id });
         let tier_priority = || {
             let is_its = caller.priority == caller.tier.priority();
@@ -102,7 +102,7 @@ pub fn choose(
 ) -> Result<Priority, Error> {
     let last = priorities.levels.saturating_sub(1);
     let requested = requested_priority(headers, last)?;
-    if let Some(only) = priorities.only {
+    if let Some(only) = priorities.fixed {
         return Ok(only.min(Priority(last)));
     }
     let key_priority = scheduled.unwrap_or(caller.priority);
@@ -110,7 +110,7 @@ pub fn choose(
         (Some(requested), _) => requested,
         (None, RequestedTier::Priority) => caller.ceiling.0.min(key_priority.0),
         (None, RequestedTier::Flex) => key_priority.0.saturating_add(2),
-        (None, RequestedTier::Usual) => key_priority.0,
+        (None, RequestedTier::Standard) => key_priority.0,
     };
     let may = caller.ceiling.0.min(key_priority.0);
     Ok(Priority(desired.max(may).min(last)))
@@ -181,26 +181,26 @@ mod tests {
     }
 
     fn levels(levels: u8) -> Priorities {
-        Priorities { levels, only: None }
+        Priorities { levels, fixed: None }
     }
 
     #[test]
     fn a_request_can_lower_its_priority_and_raise_it_only_to_its_ceiling() {
         for (header, service, count, expected) in [
-            (None, RequestedTier::Usual, 10, 5),
-            (Some("9"), RequestedTier::Usual, 10, 9),
-            (Some("31"), RequestedTier::Usual, 10, 9),
-            (Some("0"), RequestedTier::Usual, 10, 3),
+            (None, RequestedTier::Standard, 10, 5),
+            (Some("9"), RequestedTier::Standard, 10, 9),
+            (Some("31"), RequestedTier::Standard, 10, 9),
+            (Some("0"), RequestedTier::Standard, 10, 3),
             (Some("4"), RequestedTier::Priority, 10, 4),
-            (Some("Low"), RequestedTier::Usual, 10, 7),
-            (Some("critical"), RequestedTier::Usual, 10, 3),
+            (Some("Low"), RequestedTier::Standard, 10, 7),
+            (Some("critical"), RequestedTier::Standard, 10, 3),
             // A name maps to a fixed number, which is clamped to the last level.
-            (Some("background"), RequestedTier::Usual, 32, 9),
-            (Some("background"), RequestedTier::Usual, 6, 5),
+            (Some("background"), RequestedTier::Standard, 32, 9),
+            (Some("background"), RequestedTier::Standard, 6, 5),
             (None, RequestedTier::Priority, 10, 3),
             (None, RequestedTier::Flex, 10, 7),
             (None, RequestedTier::Flex, 6, 5),
-            (None, RequestedTier::Usual, 3, 2),
+            (None, RequestedTier::Standard, 3, 2),
         ] {
             let mut headers = HeaderMap::new();
             if let Some(header) = header {
@@ -232,7 +232,7 @@ mod tests {
         let at =
             |by_time, service| choose(&caller(5, 3), Some(Priority(by_time)), &headers, service, levels(10)).unwrap().0;
         assert_eq!(
-            [at(1, RequestedTier::Usual), at(1, RequestedTier::Priority), at(8, RequestedTier::Usual)],
+            [at(1, RequestedTier::Standard), at(1, RequestedTier::Priority), at(8, RequestedTier::Standard)],
             [1, 1, 8]
         );
         assert_eq!(at(8, RequestedTier::Priority), 3, "what it may ask for stays");
@@ -244,7 +244,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(HEADER, HeaderValue::from_static(bad));
             for (count, range) in [(10, "0 (highest) to 9 (lowest)"), (32, "0 (highest) to 31 (lowest)")] {
-                let error = choose(&caller(5, 5), None, &headers, RequestedTier::Usual, levels(count)).unwrap_err();
+                let error = choose(&caller(5, 5), None, &headers, RequestedTier::Standard, levels(count)).unwrap_err();
                 assert!(error.to_string().contains(range), "{bad}: {error}");
             }
         }

@@ -40,7 +40,7 @@ pub struct RejectedRequest {
     /// The pool that the request was for.
     pub model: Option<Arc<str>>,
     /// The key, user, team or session whose limit caused the rejection, if any.
-    pub limit_of: Option<Scope>,
+    pub limit_owner: Option<Scope>,
 }
 
 /// The attributes that the requests of a burst share: key ID, reason and limit owner.
@@ -59,7 +59,7 @@ pub struct RejectedRequests(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    kept: Mutex<VecDeque<RejectedRequest>>,
+    recent: Mutex<VecDeque<RejectedRequest>>,
     bursts: Mutex<BTreeMap<BurstKey, Burst>>,
 }
 
@@ -67,7 +67,7 @@ impl RejectedRequests {
     pub fn record(&self, context: &RequestContext, error: &Error, subject: &Subject<'_>) {
         let (status, reason) = envelope::status_and_reason(error);
         let limit_owner = match error {
-            Error::Refused(Rejection::Tenant { scope, .. } | Rejection::Held { scope, .. }) => Some(*scope),
+            Error::Rejected(Rejection::Tenant { scope, .. } | Rejection::QuotaReserved { scope, .. }) => Some(*scope),
             _ => None,
         };
         let rejected = RejectedRequest {
@@ -79,10 +79,10 @@ impl RejectedRequests {
             key: context.caller.as_ref().map(|caller| (caller.key_id, caller.key_name.clone())),
             client: context.arrival.client,
             model: context.pool.clone(),
-            limit_of: limit_owner,
+            limit_owner,
         };
         self.add_to_burst(&rejected);
-        let mut recent = self.0.kept.lock();
+        let mut recent = self.0.recent.lock();
         if recent.len() == ENTRIES_MAX {
             recent.pop_front();
         }
@@ -90,7 +90,7 @@ impl RejectedRequests {
     }
 
     fn add_to_burst(&self, rejected: &RejectedRequest) {
-        let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_of);
+        let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_owner);
         let mut bursts = self.0.bursts.lock();
         let is_first = bursts.is_empty();
         let burst =
@@ -111,7 +111,7 @@ impl RejectedRequests {
         bursts.sort_by_key(|burst| std::cmp::Reverse(burst.count));
         for Burst { count, first, last } in bursts.iter().take(LOG_LINES_MAX) {
             let key = first.key.as_ref().map_or("", |(_, name)| name);
-            let limit_of = first.limit_of.map(store::format::scope).unwrap_or_default();
+            let limit_of = first.limit_owner.map(store::format::scope).unwrap_or_default();
             let RejectedRequest { id, reason, status, .. } = first;
             tracing::warn!(count, key, reason, status, limit_of, first = %id, last = %last, "requests were rejected");
         }
@@ -124,15 +124,15 @@ impl RejectedRequests {
 
     /// Returns up to `limit` rejected requests that match `predicate`, newest first.
     pub fn latest(&self, limit: usize, predicate: impl Fn(&RejectedRequest) -> bool) -> Vec<RejectedRequest> {
-        self.0.kept.lock().iter().rev().filter(|rejected| predicate(rejected)).take(limit).cloned().collect()
+        self.0.recent.lock().iter().rev().filter(|rejected| predicate(rejected)).take(limit).cloned().collect()
     }
 
     /// Groups the rejections since `wall_us` by key, reason and limit owner. Returns the count and the latest request
     /// of each group, largest group first.
     pub fn groups_since(&self, wall_us: u64) -> Vec<(u64, RejectedRequest)> {
         let mut counts: BTreeMap<BurstKey, (u64, RejectedRequest)> = BTreeMap::new();
-        for rejected in self.0.kept.lock().iter().rev().take_while(|rejected| rejected.at_us >= wall_us) {
-            let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_of);
+        for rejected in self.0.recent.lock().iter().rev().take_while(|rejected| rejected.at_us >= wall_us) {
+            let burst_key = (rejected.key.as_ref().map(|(id, _)| *id), rejected.reason, rejected.limit_owner);
             counts.entry(burst_key).or_insert_with(|| (0, rejected.clone())).0 += 1;
         }
         let mut counts: Vec<_> = counts.into_values().collect();

@@ -34,12 +34,12 @@ pub enum Rejection {
         /// The delay after which a retry may succeed. For a quota, this is the time until its window resets.
         retry_after: Duration,
         /// The size of the quota, if known.
-        most: Option<u64>,
+        limit: Option<u64>,
         /// The remaining and required amounts of the quota, if known.
         shortfall: Option<Shortfall>,
     },
     /// A tenant has enough unspent quota, but running requests have reserved it.
-    Held {
+    QuotaReserved {
         /// The tenant that owns the quota.
         scope: Scope,
         /// The quota that is reserved.
@@ -52,9 +52,9 @@ pub enum Rejection {
         /// The limit that the request exceeds.
         dimension: Dimension,
         /// The full capacity of the limit.
-        most: u64,
+        limit: u64,
         /// The owner of the limit.
-        of: LimitOwner,
+        owner: LimitOwner,
         /// The size of the request and the rate that it exceeds, if known.
         oversize: Option<Oversize>,
     },
@@ -63,7 +63,7 @@ pub enum Rejection {
         /// The name of the session.
         name: Arc<str>,
         /// A message that gives the cause and the fix.
-        why: String,
+        reason: String,
     },
     /// A limit of the caller needs a newer cluster level than the one in effect.
     UpgradePending,
@@ -78,7 +78,7 @@ pub enum Rejection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
     /// The unused amount of the quota.
-    pub left: u64,
+    pub remaining: u64,
     /// The amount needed for the prompt plus the shortest useful response.
     pub needed: u64,
 }

@@ -221,7 +221,7 @@ impl ModelWatcher {
                 };
                 reporter.report(&found);
                 // Tolerate a single timeout, because the engine may just be busy.
-                let is_timeout = matches!(found, Err(EngineError::Late));
+                let is_timeout = matches!(found, Err(EngineError::Timeout));
                 let is_tolerated = is_timeout && !was_timeout && size.is_some();
                 was_timeout = is_timeout;
                 let rest = if found.is_ok() { HEALTHY_CHECK_INTERVAL } else { UNHEALTHY_CHECK_INTERVAL };
@@ -258,7 +258,7 @@ impl ModelWatcher {
         let found = match size {
             Ok(size) => match engine.fetch_load(size, &self.config).await {
                 // The health check decides whether the engine is hung.
-                Err(EngineError::Late) => return,
+                Err(EngineError::Timeout) => return,
                 read => read.map_err(|cause| cause.to_string().into()),
             },
             Err(problem) => Err(problem),

@@ -51,7 +51,7 @@ pub struct RequestContext {
     pub pool: Option<Arc<str>>,
     pub provider: Option<Arc<str>>,
     /// The provider's request ID for the latest attempt, which the provider's support asks for.
-    pub id_at_provider: Option<HeaderValue>,
+    pub provider_request_id: Option<HeaderValue>,
     /// The time from requesting capacity to the admission decision.
     pub wait: Duration,
     /// Whether the request waited for capacity, rather than only for the admission decision.
@@ -63,17 +63,17 @@ pub struct RequestContext {
     /// The smallest remaining budget, in nano-USD.
     pub budget_remaining: Option<u64>,
     /// The session's remaining budget in nano-USD and its remaining tokens.
-    pub session: Option<[Option<u64>; 2]>,
+    pub session_remaining: Option<[Option<u64>; 2]>,
     /// The limit that capped the response length: a session limit or the model's context window.
     pub capped_by: Option<&'static str>,
     /// The wall-clock time of admission, in microseconds since the Unix epoch.
     pub scheduled_wall_us: Option<u64>,
     /// The request fields that were dropped because the model does not support them.
-    pub left_out: Vec<Cow<'static, str>>,
+    pub dropped_fields: Vec<Cow<'static, str>>,
     /// The request's options that are meant for another gateway and have no equivalent here.
-    pub without_counterpart: Vec<String>,
+    pub unsupported_options: Vec<String>,
     /// The parts of the request that had to be changed for the model.
-    pub changed: Vec<&'static str>,
+    pub changed_fields: Vec<&'static str>,
     /// The guardrail matches in the request.
     pub findings: Findings,
     /// The version of the guardrail rules when the request arrived.
@@ -83,7 +83,7 @@ pub struct RequestContext {
     /// The number of times that the last tool call repeats, if it is high enough for a warning.
     pub tool_loop: Option<u32>,
     /// The time spent waiting for the client's body and for the upstream, which is not gateway overhead.
-    pub outside_us: u64,
+    pub external_us: u64,
     /// Whether an upstream was called. If so, the end of that attempt counts as the end of the request.
     pub was_sent: bool,
     /// Whether the caller was charged for an attempt that produced no response for the client.
@@ -111,24 +111,24 @@ impl RequestContext {
             session_id: None,
             pool: None,
             provider: None,
-            id_at_provider: None,
+            provider_request_id: None,
             wait: Duration::ZERO,
             was_queued: false,
             queue_position: None,
             decision: None,
             quota_remaining: None,
             budget_remaining: None,
-            session: None,
+            session_remaining: None,
             capped_by: None,
             scheduled_wall_us: None,
-            left_out: Vec::new(),
-            without_counterpart: Vec::new(),
-            changed: Vec::new(),
+            dropped_fields: Vec::new(),
+            unsupported_options: Vec::new(),
+            changed_fields: Vec::new(),
             findings: Findings::default(),
             firewall_version: 0,
             cache: None,
             tool_loop: None,
-            outside_us: 0,
+            external_us: 0,
             was_sent: false,
             was_charged: false,
             trace: None,
@@ -139,7 +139,7 @@ impl RequestContext {
 
     /// Returns the time since the request arrived, excluding time spent on the client and on upstreams.
     pub fn gateway_time_us(&self) -> u64 {
-        base::clock::boot_us().saturating_sub(self.arrival.at_us).saturating_sub(self.outside_us)
+        base::clock::boot_us().saturating_sub(self.arrival.at_us).saturating_sub(self.external_us)
     }
 
     /// Returns the gateway overhead, which is [`Self::gateway_time_us`] minus the wait for capacity.
@@ -151,7 +151,7 @@ impl RequestContext {
     pub fn subject(&self, admission: &Admission, error: &Error) -> Subject<'_> {
         let caller = self.caller.as_deref();
         let limits = match (error, caller) {
-            (Error::Refused(Rejection::Tenant { scope, .. }), Some(caller)) => {
+            (Error::Rejected(Rejection::Tenant { scope, .. }), Some(caller)) => {
                 let mut tenants = caller.tenants.iter().chain(caller.model_tenants());
                 admission.active_limits(*scope, tenants.find(|limits| limits.scope == *scope))
             }

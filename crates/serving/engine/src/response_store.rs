@@ -62,7 +62,7 @@ pub struct KeyedRequest {
     /// The ID of the API key that sent the request.
     pub owner: [u8; 16],
     pub key: [u8; 16],
-    pub asked: [u8; 16],
+    pub request_hash: [u8; 16],
 }
 
 /// A handle to the responses stored under idempotency keys. Clones share the same store.
@@ -81,9 +81,9 @@ impl ResponseStoreHandle {
             leader,
             node,
             folder,
-            hours: config.ttl_hours,
+            retention_hours: config.ttl_hours,
             bytes_max: config.max_bytes,
-            room: DiskSpace::new(config.max_total_mb.saturating_mul(1 << 20)),
+            disk_space: DiskSpace::new(config.max_total_mb.saturating_mul(1 << 20)),
             running: Mutex::default(),
             misses: AtomicUsize::new(0),
             is_full: AtomicBool::new(false),
@@ -92,7 +92,7 @@ impl ResponseStoreHandle {
         tokio::task::spawn_blocking({
             let store = store.clone();
             move || {
-                if let Err(error) = store.room.scan(&store.folder) {
+                if let Err(error) = store.disk_space.scan(&store.folder) {
                     tracing::warn!(%error, "failed to count some previously stored responses toward idempotency.max_total_mb");
                 }
             }
@@ -113,9 +113,9 @@ pub struct ResponseStore {
     leader: Leader,
     node: NodeId,
     folder: PathBuf,
-    hours: u64,
+    retention_hours: u64,
     bytes_max: usize,
-    room: DiskSpace,
+    disk_space: DiskSpace,
     /// This node's requests that hold or are claiming an idempotency key. Each request drops its sender when it
     /// finishes.
     running: Mutex<HashMap<[u8; 16], watch::Receiver<()>>>,
@@ -228,7 +228,7 @@ impl ResponseStore {
 
     /// Tries to claim an idempotency key for a request. The ledger decides which request gets the key.
     pub async fn claim(self: &Arc<Self>, keyed: KeyedRequest, id: RequestId) -> Result<ClaimResult, Error> {
-        self.claim_with_ttl(keyed, id, self.hours.saturating_mul(HOUR_US)).await
+        self.claim_with_ttl(keyed, id, self.retention_hours.saturating_mul(HOUR_US)).await
     }
 
     async fn claim_with_ttl(
@@ -239,17 +239,19 @@ impl ResponseStore {
     ) -> Result<ClaimResult, Error> {
         // Register the request locally before other nodes can see its claim in the ledger.
         let claim = ResponseClaim::new(self, keyed, id);
-        let KeyedRequest { key, asked, .. } = keyed;
+        let KeyedRequest { key, request_hash: asked, .. } = keyed;
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
         let deadline = clock::boot() + CLAIM_TIMEOUT;
         let mut may_be_claimed = false;
         let decided = loop {
             let cause = match self.leader.propose(vec![op.clone()]).await.as_deref() {
-                Ok([Outcome::Done]) => return Ok(ClaimResult::AnswerRight(claim)),
-                Ok([Outcome::Nothing]) => break Ok(self.current_claim(key).map_or(ClaimResult::Over, ClaimResult::By)),
+                Ok([Outcome::Done]) => return Ok(ClaimResult::Acquired(claim)),
+                Ok([Outcome::Nothing]) => {
+                    break Ok(self.current_claim(key).map_or(ClaimResult::Released, ClaimResult::HeldBy));
+                }
                 Ok(_) => {
                     tracing::error!("the cluster has reached its limit on active idempotency keys");
-                    break Err(Error::KeysUndecided);
+                    break Err(Error::IdempotencyUnavailable);
                 }
                 Err(cause) => cause.clone(),
             };
@@ -257,7 +259,7 @@ impl ResponseStore {
             // A leader will be elected soon, so retrying is worthwhile. If an earlier attempt did succeed, the ledger
             // recognizes the claim as this request's own.
             if matches!(cause, ProposeError::Stopped(_)) || clock::boot() >= deadline {
-                break Err(Error::KeysUndecided);
+                break Err(Error::IdempotencyUnavailable);
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };
@@ -286,10 +288,10 @@ impl ResponseStore {
 
     /// Deletes the folders whose responses have all expired.
     async fn sweep(&self) -> jobs::Outcome {
-        let oldest = (clock::wall_us() / HOUR_US).saturating_sub(self.hours + 1);
+        let oldest = (clock::wall_us() / HOUR_US).saturating_sub(self.retention_hours + 1);
         let folder = self.folder.clone();
         let removed = jobs::blocking::run(move || remove_before(&folder, oldest)).await;
-        self.room.remove_before(first_id_in_hour(oldest));
+        self.disk_space.remove_before(first_id_in_hour(oldest));
         Ok(removed?)
     }
 }
@@ -369,11 +371,11 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// The result of claiming an idempotency key.
 pub enum ClaimResult {
     /// This request got the key.
-    AnswerRight(ResponseClaim),
+    Acquired(ResponseClaim),
     /// Another request holds the key.
-    By(IdempotencyClaim),
+    HeldBy(IdempotencyClaim),
     /// Another request held the key but has since released it.
-    Over,
+    Released,
 }
 
 /// The exclusive right to produce the response for an idempotency key. When this value is dropped, waiting requests
@@ -412,7 +414,7 @@ impl ResponseClaim {
         let response = SavedResponse { owner: hex::encode(self.owner), ..response };
         let written = match response.encode(body).and_then(|bytes| encrypt(&response, bytes)) {
             Ok(bytes) => {
-                let Some(gone) = self.store.room.allocate(self.owner, self.request.0, bytes.len() as u64) else {
+                let Some(gone) = self.store.disk_space.allocate(self.owner, self.request.0, bytes.len() as u64) else {
                     let request_id = self.request;
                     tracing::warn!(%request_id, "did not store the response for an idempotency key because idempotency.max_total_mb has \
                         been reached");

@@ -73,16 +73,16 @@ pub struct Pool {
     weights: Vec<u32>,
     /// Models that are tried in order when this one fails.
     pub fallback: Vec<Arc<str>>,
-    pub(crate) budget: RetryBudget,
+    pub(crate) retry_budget: RetryBudget,
     pub tokenizer: Tokenizer,
     pub default_output: Option<u64>,
     pub typical_output: TypicalOutput,
-    pub counted_prompts: ChargedTokenRatio,
+    pub charged_token_ratio: ChargedTokenRatio,
     cache: gateway_config::Cache,
-    beginnings: PromptPrefixes,
+    prompt_prefixes: PromptPrefixes,
     pub(crate) sticky_targets: StickyTargets,
     /// Whether the pool has a marketplace target.
-    pub buys: bool,
+    pub has_marketplace_target: bool,
     /// The account history shared by all pools. It is set only if a target of this pool has an account.
     pub accounts: Option<Arc<ConversationAccounts>>,
     /// The maximum number of input and output tokens combined.
@@ -91,7 +91,7 @@ pub struct Pool {
     pub larger_model: Option<Arc<str>>,
     pub request_max: Duration,
     /// Whether a stream can exceed `request_max` as long as events keep arriving.
-    pub streams_last: bool,
+    pub allows_long_streams: bool,
     pub limits: ledger::model::PoolLimits,
     /// A hash of the model's name and serialized settings, which exclude API keys.
     pub fingerprint: [u8; 32],
@@ -114,7 +114,7 @@ pub struct Target {
     pub(crate) account: Option<Account>,
     pub(crate) api: Api,
     /// The location at which the target is called.
-    pub place: TargetLocation,
+    pub address: TargetLocation,
     /// The cloud-specific settings, if the target is hosted at a cloud provider.
     pub cloud: Option<Box<CloudSettings>>,
     /// The geographic location at which the target runs inference.
@@ -125,7 +125,7 @@ pub struct Target {
     /// wildcard matched.
     model: Option<Arc<str>>,
     /// The text before and after the `*` in the pool's pattern.
-    around: Option<(Box<str>, Box<str>)>,
+    wildcard_affixes: Option<(Box<str>, Box<str>)>,
     pub output_field: &'static str,
     /// Whether the target is OpenAI or a cloud with the same contract, and so supports both OpenAI APIs. A relay
     /// supports only what `api` specifies.
@@ -135,15 +135,15 @@ pub struct Target {
     /// The client headers that are forwarded in addition to the standard headers of the API format.
     pub(crate) client_headers: Vec<HeaderPattern>,
     /// The model's capabilities as configured by the operator.
-    own: ProfileOverrides,
+    profile_overrides: ProfileOverrides,
     /// The cached profile of the first model that was requested.
-    usual: OnceLock<(Wire, Box<str>, Profile)>,
+    cached_profile: OnceLock<(Wire, Box<str>, Profile)>,
     /// The rate limit state that the provider has reported.
-    pub pace: Pacer,
+    pub pacer: Pacer,
     /// The counts of upstream requests by outcome.
-    pub calls: OutcomeCounters,
+    pub outcomes: OutcomeCounters,
     /// The counts of failed upstream requests by cause.
-    pub faults: FailureStats,
+    pub failures: FailureStats,
     /// The target's response times, and whether it is responding at all.
     pub responsiveness: Responsiveness,
     /// The callers that the target rejected with 403.
@@ -225,20 +225,20 @@ impl Pool {
             rotation: Rotation::new(&weights),
             weights,
             fallback: pool.fallback.iter().map(|model| model.as_str().into()).collect(),
-            budget: RetryBudget::new(retry_percent),
+            retry_budget: RetryBudget::new(retry_percent),
             tokenizer,
             cache: pool.cache,
-            beginnings: PromptPrefixes::default(),
+            prompt_prefixes: PromptPrefixes::default(),
             sticky_targets: StickyTargets::default(),
-            buys: targets.iter().any(|target| target.dialect == Dialect::Marketplace),
+            has_marketplace_target: targets.iter().any(|target| target.dialect == Dialect::Marketplace),
             accounts: Some(accounts).filter(|_| targets.iter().any(|target| !target.account.is_empty())),
             typical_output: TypicalOutput::default(),
-            counted_prompts: ChargedTokenRatio::default(),
+            charged_token_ratio: ChargedTokenRatio::default(),
             default_output: (pool.default_max_tokens > 0).then_some(pool.default_max_tokens),
             context_max: (pool.max_context_length > 0).then_some(pool.max_context_length),
             larger_model: (!pool.larger_model.is_empty()).then(|| pool.larger_model.as_str().into()),
             request_max: pool.request_max(),
-            streams_last: pool.max_request_ms == 0,
+            allows_long_streams: pool.max_request_ms == 0,
             limits: pool.limits(),
             fingerprint: Sha256::digest(serde_json::to_vec(&(label, pool)).map_err(|cause| cause.to_string())?).into(),
         })
@@ -258,7 +258,7 @@ impl Pool {
         let output = requested.unwrap_or_else(|| self.default_output.unwrap_or(typical_output).min(left.max(1)));
         if output > left {
             let needed = prompt.saturating_add(output);
-            return Err(Error::ContextLength { most: context_max, needed, prompt, output });
+            return Err(Error::ContextLength { limit: context_max, needed, prompt, output });
         }
         Ok(output)
     }
@@ -285,7 +285,7 @@ impl Pool {
     /// Returns the policy that selects the prompts that Anthropic is asked to cache.
     pub fn caching_policy(&self) -> PromptCaching<'_> {
         match self.cache {
-            gateway_config::Cache::Auto => PromptCaching::Auto(&self.beginnings),
+            gateway_config::Cache::Auto => PromptCaching::Auto(&self.prompt_prefixes),
             gateway_config::Cache::Off => PromptCaching::Off,
             gateway_config::Cache::Always => PromptCaching::Always,
         }
@@ -322,7 +322,7 @@ impl Target {
     /// Returns the upstream name of the model that a client requested.
     pub fn upstream_model(&self, requested: &Arc<str>) -> Arc<str> {
         let Some(model) = &self.model else { return requested.clone() };
-        let (Some((head, tail)), Some((before, behind))) = (&self.around, model.split_once('*')) else {
+        let (Some((head, tail)), Some((before, behind))) = (&self.wildcard_affixes, model.split_once('*')) else {
             return model.clone();
         };
         let within = requested.strip_prefix(&**head).and_then(|rest| rest.strip_suffix(&**tail)).unwrap_or(requested);
@@ -350,12 +350,12 @@ impl Target {
     /// Returns the path for an endpoint type and model, relative to the base URL. Returns `None` if the target has no
     /// such endpoint.
     pub fn endpoint_path(&self, kind: &EndpointKind, model: &str) -> Option<String> {
-        let TargetLocation::Http { base, .. } = &self.place else { return None };
+        let TargetLocation::Http { base, .. } = &self.address else { return None };
         if self.dialect != Dialect::Openai || self.cloud.as_ref().is_some_and(|cloud| cloud.api != Cloud::Azure) {
             return None;
         }
-        let up = if kind.is_beside_version && base.path().trim_end_matches('/').ends_with("/v1") { "/.." } else { "" };
-        Some(match kind.sent {
+        let up = if kind.is_unversioned && base.path().trim_end_matches('/').ends_with("/v1") { "/.." } else { "" };
+        Some(match kind.encoding {
             RequestEncoding::Socket => {
                 let model = percent_encoding::utf8_percent_encode(model, percent_encoding::NON_ALPHANUMERIC);
                 format!("{}?model={model}", kind.path)
@@ -388,11 +388,11 @@ impl Target {
     /// Returns a model's profile for the format `wire`. Most targets serve one model in one format, so the first lookup
     /// is cached.
     fn profile_for_wire(&self, wire: Wire, model: &str) -> Profile {
-        if let Some(profile) = self.own.get(wire) {
+        if let Some(profile) = self.profile_overrides.get(wire) {
             return profile;
         }
         let lookup = || Profile::lookup(wire, self.host.as_deref(), model);
-        let (usual_wire, usual_model, profile) = self.usual.get_or_init(|| (wire, model.into(), lookup()));
+        let (usual_wire, usual_model, profile) = self.cached_profile.get_or_init(|| (wire, model.into(), lookup()));
         if *usual_wire == wire && **usual_model == *model { *profile } else { lookup() }
     }
 
@@ -442,8 +442,8 @@ impl Target {
             }
         };
         Ok(Self {
-            own: overrides,
-            usual: OnceLock::new(),
+            profile_overrides: overrides,
+            cached_profile: OnceLock::new(),
             name: target.name.as_str().into(),
             own_pool: target.own_pool(label).map(Into::into),
             provider_pool: if is_only { label.into() } else { format!("{label}@{}", target.name).into() },
@@ -453,18 +453,18 @@ impl Target {
                 .then(|| Account { dialect: target.dialect, name: target.account.as_str().into() }),
             api: target.api,
             host: host.map(Into::into),
-            place,
+            address: place,
             cloud,
             location: target.location(),
             seller: Seller::for_target(target),
             model,
-            around,
+            wildcard_affixes: around,
             output_field,
             is_at_openai,
             client_headers: target.client_headers.clone(),
-            pace: Pacer::default(),
-            calls: OutcomeCounters::default(),
-            faults: FailureStats::default(),
+            pacer: Pacer::default(),
+            outcomes: OutcomeCounters::default(),
+            failures: FailureStats::default(),
             responsiveness: Responsiveness::default(),
             forbidden: ForbiddenCallers::default(),
             supplier: None,
@@ -492,19 +492,19 @@ impl Target {
 
     /// Returns the base URL of an HTTP target.
     pub fn base(&self) -> Option<&Url> {
-        if let TargetLocation::Http { base, .. } = &self.place { Some(base) } else { None }
+        if let TargetLocation::Http { base, .. } = &self.address { Some(base) } else { None }
     }
 
     /// Adds the target's API key to `headers`, if it has a key.
     pub(crate) fn add_key_header(&self, headers: &mut http::HeaderMap) {
-        if let TargetLocation::Http { credentials, .. } = &self.place {
+        if let TargetLocation::Http { credentials, .. } = &self.address {
             credentials.active().credential.into_iter().for_each(|credential| credential.add_header(headers));
         }
     }
 
     /// Returns whether a marketplace supplier must be found before the target can be called.
     pub fn is_marketplace(&self) -> bool {
-        matches!(self.place, TargetLocation::Marketplace)
+        matches!(self.address, TargetLocation::Marketplace)
     }
 }
 
@@ -521,7 +521,7 @@ mod tests {
         };
         let target = Target::new("m", &target, true, None).unwrap();
         assert!(!format!("{target:?}").contains("hunter2"));
-        let TargetLocation::Http { base, .. } = target.place else { panic!("not http") };
+        let TargetLocation::Http { base, .. } = target.address else { panic!("not http") };
         assert_eq!(base.as_str(), "http://127.0.0.1:1/v1/");
     }
 }

@@ -15,8 +15,8 @@ pub struct SendGate(Arc<Mutex<GateState>>);
 #[derive(Debug)]
 pub struct GateState {
     /// The request's admission, or `None` after the upstream request has finished.
-    pub admitted: Option<AdmissionPermit>,
-    pub passed: GateStatus,
+    pub permit: Option<AdmissionPermit>,
+    pub status: GateStatus,
     /// Permission to call a target whose circuit is open.
     pub probe: Option<Probe>,
     pub circuits: Circuits,
@@ -29,13 +29,13 @@ pub struct GateState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateStatus {
     /// The request has not reached the gate yet.
-    NotYet,
+    Pending,
     /// The request has been sent.
-    Yes,
+    Passed,
     /// The admission has expired, so the request must be admitted again.
-    TooLate,
+    Expired,
     /// The target's circuit opened after the request was admitted.
-    Barred,
+    CircuitOpen,
     /// The request was sent, but the upstream provably did not process it.
     Unprocessed(UnprocessedReason),
 }
@@ -53,8 +53,8 @@ impl SendGate {
     /// Creates a gate that the request has not reached yet.
     pub fn new(permit: AdmissionPermit, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
         let state = GateState {
-            admitted: Some(permit),
-            passed: GateStatus::NotYet,
+            permit: Some(permit),
+            status: GateStatus::Pending,
             probe,
             circuits,
             target,
@@ -67,18 +67,18 @@ impl SendGate {
     /// request head.
     pub fn try_pass(&self) -> bool {
         let mut state = self.lock();
-        state.passed = match state.may_call() {
-            false => GateStatus::Barred,
-            true if state.admitted.as_mut().is_some_and(AdmissionPermit::may_send) => GateStatus::Yes,
-            true => GateStatus::TooLate,
+        state.status = match state.may_call() {
+            false => GateStatus::CircuitOpen,
+            true if state.permit.as_mut().is_some_and(AdmissionPermit::may_send) => GateStatus::Passed,
+            true => GateStatus::Expired,
         };
-        state.passed == GateStatus::Yes
+        state.status == GateStatus::Passed
     }
 
     /// Checks in advance whether the request can no longer pass. If so, the request is recorded as stopped at the gate.
     pub(crate) fn has_closed(&self) -> bool {
         let state = self.lock();
-        let is_open = state.may_call() && state.admitted.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
+        let is_open = state.may_call() && state.permit.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
         drop(state);
         !is_open && !self.try_pass()
     }
@@ -86,15 +86,15 @@ impl SendGate {
     /// Records that the upstream did not process the request. It is not charged, and gets no usage record.
     pub(crate) fn mark_unprocessed(&self, reason: UnprocessedReason) {
         let mut state = self.lock();
-        state.admitted.iter_mut().for_each(AdmissionPermit::mark_unprocessed);
-        state.passed = GateStatus::Unprocessed(reason);
+        state.permit.iter_mut().for_each(AdmissionPermit::mark_unprocessed);
+        state.status = GateStatus::Unprocessed(reason);
     }
 
     /// Gives up on a request that the upstream keeps rejecting without processing it. This counts as a connection
     /// failure.
     pub fn give_up_resending(&self) {
         let mut state = self.lock();
-        let message = match state.passed {
+        let message = match state.status {
             GateStatus::Unprocessed(UnprocessedReason::ConnectionClosing) => {
                 "the server keeps closing connections (GOAWAY)"
             }
@@ -103,8 +103,8 @@ impl SendGate {
             }
             _ => return,
         };
-        state.target.faults.record_failure(Cause::Connection, message.to_owned());
-        state.passed = GateStatus::NotYet;
+        state.target.failures.record_failure(Cause::Connection, message.to_owned());
+        state.status = GateStatus::Pending;
     }
 
     /// Keeps the request's failure from counting toward the circuit breaker, because one broken connection counts once.
@@ -117,8 +117,8 @@ impl SendGate {
     /// The checks are skipped because the request's usage must be recorded in any case.
     pub fn pass_responded(&self) {
         let mut state = self.lock();
-        state.admitted.iter_mut().for_each(AdmissionPermit::mark_responded);
-        state.passed = GateStatus::Yes;
+        state.permit.iter_mut().for_each(AdmissionPermit::mark_responded);
+        state.status = GateStatus::Passed;
     }
 
     pub fn lock(&self) -> MutexGuard<'_, GateState> {

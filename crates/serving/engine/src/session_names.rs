@@ -21,7 +21,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Returns the display name of a session. A shared daily session is named after its date.
 pub fn display_name(session: &SessionView) -> String {
-    let Some(day) = session.shared_on else { return session.name.to_string() };
+    let Some(day) = session.shared_day else { return session.name.to_string() };
     let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_PER_DAY).ok());
     format!("shared-{}", at.map(|at| at.date().to_string()).unwrap_or_default())
 }

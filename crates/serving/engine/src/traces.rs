@@ -35,7 +35,7 @@ const QUEUED_SPANS_MAX: usize = 8_192;
 #[derive(Clone, Debug)]
 pub enum AttributeValue {
     Text(Arc<str>),
-    Word(&'static str),
+    StaticText(&'static str),
     Request(RequestId),
     Number(u64),
     /// Prompt or response content, which supplies its own attribute names.
@@ -64,7 +64,7 @@ pub(crate) struct Span {
     name: SpanName,
     kind: SpanKind,
     /// The start time. Like the end time, it is in microseconds on the boot clock.
-    began_us: u64,
+    started_us: u64,
     ended_us: u64,
     attributes: Vec<Attribute>,
     is_error: bool,
@@ -131,7 +131,7 @@ impl Traces {
         };
         is_sampled.then(|| {
             let exporter = exporter.clone();
-            Arc::new(RequestTrace { exporter, trace, id, parent, began_us: started_us, known: Mutex::default() })
+            Arc::new(RequestTrace { exporter, trace, id, parent, started_us, data: Mutex::default() })
         })
     }
 
@@ -169,7 +169,7 @@ struct RequestSpanData {
     attributes: Vec<Attribute>,
     is_error: bool,
     /// The client's API format, if the response is to be captured in the trace.
-    answer: Option<Wire>,
+    response_wire: Option<Wire>,
     content: Vec<Attribute>,
 }
 
@@ -181,8 +181,8 @@ pub struct RequestTrace {
     trace: [u8; 16],
     id: u64,
     parent: Option<u64>,
-    began_us: u64,
-    known: Mutex<RequestSpanData>,
+    started_us: u64,
+    data: Mutex<RequestSpanData>,
 }
 
 impl RequestTrace {
@@ -192,7 +192,7 @@ impl RequestTrace {
 
     /// Sets the name, attributes and error status of the request's span.
     pub fn annotate(&self, name: SpanName, attributes: Vec<Attribute>, is_error: bool) {
-        let mut known = self.known.lock();
+        let mut known = self.data.lock();
         (known.name, known.attributes, known.is_error) = (Some(name), attributes, is_error);
     }
 
@@ -202,20 +202,22 @@ impl RequestTrace {
     /// model.
     pub fn capture_request(&self, wire: Wire, body: &Bytes, is_screened: bool) {
         if self.exporter.content.is_some() {
-            self.known.lock().answer = (!is_screened).then_some(wire);
+            self.data.lock().response_wire = (!is_screened).then_some(wire);
             self.capture_content(wire, body.clone(), false);
         }
     }
 
     /// Wraps a successful response so that its body is also captured, if that is enabled.
     pub fn capture_response(self: &Arc<Self>, response: Response<Body>) -> Response<Body> {
-        let Some(wire) = self.known.lock().answer.filter(|_| response.status().is_success()) else { return response };
+        let Some(wire) = self.data.lock().response_wire.filter(|_| response.status().is_success()) else {
+            return response;
+        };
         response.map(|body| Body::new(CapturingBody::new(body, self.clone(), wire)))
     }
 
     fn capture_content(&self, wire: Wire, text: Bytes, is_response: bool) {
         let reserved = self.exporter.content.as_ref().and_then(|budget| budget.reserve(wire, text, is_response));
-        self.known.lock().content.extend(reserved.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
+        self.data.lock().content.extend(reserved.map(|content| ("", AttributeValue::Content(Arc::new(content)))));
     }
 
     /// Exports a child span that runs from `started_us` until now.
@@ -231,25 +233,15 @@ impl RequestTrace {
         let trace = self.trace;
         let id = self.id;
         let parent = self.parent;
-        Span {
-            trace,
-            id,
-            parent,
-            name,
-            kind,
-            began_us: started_us,
-            ended_us: boot_us(),
-            attributes: Vec::new(),
-            is_error: false,
-        }
+        Span { trace, id, parent, name, kind, started_us, ended_us: boot_us(), attributes: Vec::new(), is_error: false }
     }
 }
 
 impl Drop for RequestTrace {
     fn drop(&mut self) {
-        let RequestSpanData { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.known.lock());
+        let RequestSpanData { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.data.lock());
         attributes.extend(content);
-        let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.began_us);
+        let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.started_us);
         self.exporter.send(Span { attributes, is_error, ..span });
     }
 }
@@ -259,7 +251,7 @@ impl Drop for RequestTrace {
 pub struct CallTrace {
     request: Arc<RequestTrace>,
     id: u64,
-    began_us: u64,
+    started_us: u64,
     operation: &'static str,
     first_byte_us: Option<u64>,
 }
@@ -267,7 +259,7 @@ pub struct CallTrace {
 impl CallTrace {
     pub fn start(request: &Arc<RequestTrace>, operation: &'static str) -> Self {
         let id = request.exporter.next_span_id();
-        Self { request: request.clone(), id, began_us: boot_us(), operation, first_byte_us: None }
+        Self { request: request.clone(), id, started_us: boot_us(), operation, first_byte_us: None }
     }
 
     /// Returns the `traceparent` header value with which the upstream continues this trace.
@@ -289,7 +281,7 @@ impl CallTrace {
 
     /// Ends the span. A stream gets an additional child span that starts at its first byte.
     pub fn end(self, model: Arc<str>, attributes: Vec<Attribute>, is_stream: bool, is_error: bool) {
-        let Self { request, id, began_us, operation, first_byte_us } = self;
+        let Self { request, id, started_us: began_us, operation, first_byte_us } = self;
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
         if let Some(first) = first_byte_us.filter(|_| is_stream) {
             let stream = request.span(("stream", None), SpanKind::Internal, first);

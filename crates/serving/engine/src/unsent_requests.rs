@@ -11,7 +11,7 @@ pub fn count(app: &App, context: &RequestContext, error: &Error) {
         return;
     }
     let reason = match error {
-        Error::UpstreamUnreachable | Error::UpstreamTimeout | Error::UpstreamClosed | Error::UpstreamCut => {
+        Error::UpstreamUnreachable | Error::UpstreamTimeout | Error::UpstreamClosed | Error::UpstreamInterrupted => {
             UnsentReason::Unreachable
         }
         _ => UnsentReason::Rejected,

@@ -62,7 +62,7 @@ pub struct Client {
     pub first_byte_max: Duration,
     pub idle_max: Duration,
     pub ping_after: Duration,
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
     pub event_bytes_max: usize,
     pub cancel_grace: Duration,
 }
@@ -84,7 +84,7 @@ impl Client {
             first_byte_max: millis(config.first_byte_timeout_ms),
             idle_max: millis(config.idle_timeout_ms),
             ping_after: millis(config.ping_interval_ms),
-            answer_bytes_max: config.max_response_bytes,
+            response_bytes_max: config.max_response_bytes,
             event_bytes_max: config.max_event_bytes,
             cancel_grace: millis(config.cancel_grace_ms),
         })
@@ -99,7 +99,7 @@ impl Client {
     /// # Errors
     ///
     /// - Returns [`Error::UpstreamUnreachable`] if no connection can be opened.
-    /// - Returns [`Error::UpstreamCut`] if the connection breaks.
+    /// - Returns [`Error::UpstreamInterrupted`] if the connection breaks.
     /// - Returns [`Error::UpstreamClosed`] if the upstream closed the connection without processing the request.
     /// - Returns [`Error::UpstreamTimeout`] if no response arrives in time.
     pub async fn send(
@@ -112,7 +112,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
         let target = destination.target;
-        let (base, credentials) = match (destination.base(), &target.place) {
+        let (base, credentials) = match (destination.base(), &target.address) {
             (Some(base), TargetLocation::Http { credentials, .. }) => (base, credentials),
             (_, TargetLocation::Loopback) if gate.try_pass() => return Ok(loopback::respond(&body.to_bytes())),
             _ => return Err(Error::UpstreamUnreachable),
@@ -139,7 +139,7 @@ impl Client {
         let again = async move {
             let (sent, headers, body, gate) = *spare;
             let again = self.execute(exchange(Some(&sent), headers, body, None), gate.clone(), deadline).await;
-            credentials.record_fallback(&target.name, &sent, gate.lock().passed == GateStatus::TooLate);
+            credentials.record_fallback(&target.name, &sent, gate.lock().status == GateStatus::Expired);
             Ok(secret_masking::mask_credential(again?, Some(&sent), base))
         };
         Box::pin(again).await
@@ -154,7 +154,7 @@ fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
         response.extensions_mut().remove::<OutOfCreditMarker>();
     }
     if response.extensions().get::<OutOfCreditMarker>().is_some() {
-        if target.pace.mark_out_of_credit(now) {
+        if target.pacer.mark_out_of_credit(now) {
             tracing::error!(
                 provider = %target.name,
                 "the provider account for this target is out of credit; retrying once a minute"
@@ -162,7 +162,7 @@ fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
         }
         return;
     }
-    target.pace.record_response(response.status().as_u16(), response.headers(), now, base::clock::wall_us());
+    target.pacer.record_response(response.status().as_u16(), response.headers(), now, base::clock::wall_us());
 }
 
 /// Reports the rate limits in a response's headers to the ledger, if the provider has ever reported limits.
@@ -173,7 +173,7 @@ pub async fn record_provider_limits(
     outcome: &Result<UpstreamResponse, Error>,
 ) {
     let reports_limits = |response: &&UpstreamResponse| response.extensions().get::<OutOfCreditMarker>().is_none();
-    let response = outcome.as_ref().ok().filter(|_| target.pace.has_reported_limits()).filter(reports_limits);
+    let response = outcome.as_ref().ok().filter(|_| target.pacer.has_reported_limits()).filter(reports_limits);
     let Some(response) = response else { return };
     let report = pacing::provider_report(response.status().as_u16(), response.headers(), base::clock::wall_us());
     if report != ProviderReport::default() {
@@ -187,7 +187,7 @@ pub async fn record_provider_limits(
 /// 9110, 12.5.3).
 fn add_required_headers(dialect: Dialect, headers: &mut HeaderMap) {
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-    if let Some((name, value)) = dialect.family().vendor().needs_header {
+    if let Some((name, value)) = dialect.family().vendor().required_header {
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
 }

@@ -10,14 +10,14 @@ use serde_json::json;
 /// The nemesis that moves a node's peer listener to another port.
 pub(in crate::nemesis) const MOVE: Nemesis = Nemesis {
     name: "move",
-    about: "a node restarts with its data at a new peer address, which is then registered with the cluster",
-    cannot: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
+    description: "a node restarts with its data at a new peer address, which is then registered with the cluster",
+    skip_reason: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
         (1, _) => Some("a single node has no peers".to_owned()),
         (_, true) => None,
         (_, false) => Some("proxies support only one address per node".to_owned()),
     },
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             shut_down(&victim).await?;

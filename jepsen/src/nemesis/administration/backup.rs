@@ -16,17 +16,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The nemesis that backs up the ledger to a file.
 pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
     name: "backup",
-    about: "a backup is taken and read back; its digest must match every node's digest at the same index",
-    cannot: never_skip,
+    description: "a backup is taken and read back; its digest must match every node's digest at the same index",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
             let (file, taken) = take(injection).await?;
             std::fs::remove_file(file)?;
-            let verified = injection.scene.db.command(None, &["cluster", "verify"]).await?;
+            let verified = injection.env.db.command(None, &["cluster", "verify"]).await?;
             // Older releases say "did not make" instead of "is corrupt".
-            if ["differ", "is corrupt", "did not make"].iter().any(|words| verified.error.contains(words)) {
-                injection.record_violation(format!("verify reported: {}", verified.error.trim()));
+            if ["differ", "is corrupt", "did not make"].iter().any(|words| verified.stderr.contains(words)) {
+                injection.record_violation(format!("verify reported: {}", verified.stderr.trim()));
             }
             let own = &verified.json()?["nodes"][0];
             // Under load, the backup and the verification rarely have the same index. The log provides the digest at
@@ -34,7 +34,7 @@ pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
             for (what, index, digest) in
                 [("the backup", &taken["index"], &taken["digest"]), ("verify", &own["digest_index"], &own["digest"])]
             {
-                for node in &injection.scene.db.nodes {
+                for node in &injection.env.db.nodes {
                     let then = digest_at(injection, node, index).await?;
                     if then != *digest {
                         let id = node.id;
@@ -51,9 +51,9 @@ pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
 
 /// Takes a backup and returns its file and the command's output.
 pub(super) async fn take(injection: &Injection<'_>) -> anyhow::Result<(PathBuf, Value)> {
-    let file = injection.scene.db.dir()?.join(format!("{}.backup", injection.fault));
+    let file = injection.env.db.dir()?.join(format!("{}.backup", injection.fault));
     let name = file.to_str().context("the run's folder name is not valid UTF-8")?;
-    let output = injection.scene.db.command(None, &["cluster", "backup", name]).await?.json()?;
+    let output = injection.env.db.command(None, &["cluster", "backup", name]).await?.json()?;
     ensure!(output["index"].as_u64().is_some_and(|index| index > 0), "an empty backup: {output}");
     Ok((file, output))
 }
@@ -62,7 +62,7 @@ pub(super) async fn take(injection: &Injection<'_>) -> anyhow::Result<(PathBuf, 
 async fn digest_at(injection: &Injection<'_>, node: &Node, index: &Value) -> anyhow::Result<Value> {
     let mut last = String::new();
     for _ in 0..ATTEMPTS_MAX {
-        match injection.scene.db.admin().request(node, Method::GET, &format!("/events/{index}"), None).await {
+        match injection.env.db.admin().request(node, Method::GET, &format!("/events/{index}"), None).await {
             Ok((200, then)) => return Ok(then["digest"].clone()),
             Ok((status, reply)) => last = format!("{status} {reply}"),
             Err(error) => last = error.to_string(),

@@ -14,19 +14,19 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The nemesis that gives every node a new certificate.
 pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     name: "certificates",
-    about: "each node in turn restarts with a new certificate, which a peer then verifies",
-    cannot: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
+    description: "each node in turn restarts with a new certificate, which a peer then verifies",
+    skip_reason: |properties: &RunProperties| match (properties.nodes, fabric::is_inside()) {
         (1, _) => Some("a single node presents no certificate".to_owned()),
         (_, true) => None,
         (_, false) => Some("nodes use no certificates on loopback".to_owned()),
     },
     needs: Requirement::Nothing,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
-            let nodes = &injection.scene.db.nodes;
+            let nodes = &injection.env.db.nodes;
             for (place, node) in nodes.iter().enumerate() {
                 let victim = injection.claim_node(node)?;
-                let certificate = injection.scene.db.fabric.renew_certificate(victim.member())?;
+                let certificate = injection.env.db.fabric.renew_certificate(victim.member())?;
                 shut_down(&victim).await?;
                 victim.start().await?;
                 let shown = handshake_output(injection, &nodes[(place + 1) % nodes.len()], &victim).await?;
@@ -36,7 +36,7 @@ pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
                     victim.id
                 );
             }
-            injection.record_effect(&injection.scene.db.ids(), "every node presents a new certificate");
+            injection.record_effect(&injection.env.db.ids(), "every node presents a new certificate");
             Ok(())
         })
     },
@@ -44,7 +44,7 @@ pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
 
 /// Returns the output of a TLS handshake between two nodes, including the certificate that `to` presents.
 async fn handshake_output(injection: &Injection<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
-    let fabric = &injection.scene.db.fabric;
+    let fabric = &injection.env.db.fabric;
     let dir = fabric.certificates().context("peers do not use certificates in this run")?;
     let file = |name: String| dir.join(name).into_os_string();
     let member_id = from.member();
@@ -60,6 +60,6 @@ async fn handshake_output(injection: &Injection<'_>, from: &Node, to: &Node) -> 
         args.extend([option.into(), value]);
     }
     let launch =
-        Launch { through: fabric.command_prefix(from.id), program: "openssl".into(), args, ..Launch::default() };
+        Launch { wrapper: fabric.command_prefix(from.id), program: "openssl".into(), args, ..Launch::default() };
     Ok(String::from_utf8_lossy(&launch.output(HANDSHAKE_TIMEOUT).await?.stdout).into_owned())
 }

@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 /// The nemesis that drains a node, sometimes restarts it, and returns it to service.
 pub(in crate::nemesis) const DRAIN: Nemesis = Nemesis {
     name: "drain",
-    about: "a node is drained, restarted half of the time, and returned to service",
-    cannot: needs_three_nodes,
+    description: "a node is drained, restarted half of the time, and returned to service",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             let worked = match drain(injection, &victim).await {
@@ -55,7 +55,7 @@ async fn simulate_maintenance(injection: &Injection<'_>, rng: &mut Rng, node: &N
         shut_down(node).await?;
         node.start().await?;
         wait_until_drained(injection, node).await.context("after its restart")?;
-        if injection.scene.db.admin().is_ready(node).await {
+        if injection.env.db.admin().is_ready(node).await {
             injection.record_violation(format!("node {} is drained but reports ready after its restart", node.id));
         }
     }

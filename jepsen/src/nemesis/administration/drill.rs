@@ -24,17 +24,20 @@ const EXIT_CONFLICT: Option<i32> = Some(6);
 /// The nemesis that runs a restored single-node cluster alongside the live cluster.
 pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     name: "drill",
-    about: "a backup is restored and run alongside the cluster, with a separate database and no upstream",
-    cannot: never_skip,
+    description: "a backup is restored and run alongside the cluster, with a separate database and no upstream",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let own = injection.scene.db.dir()?.join(format!("drill-{}.db", injection.fault));
+            let own = injection.env.db.dir()?.join(format!("drill-{}.db", injection.fault));
             let mut drill = Drill::restore(injection, Some(&own)).await?;
             drill.wait_until_leader().await?;
             injection.record_effect(
                 &[],
-                format!("cluster {} started at index {}", drill.made["cluster_id"], drill.made["index"]),
+                format!(
+                    "cluster {} started at index {}",
+                    drill.restore_output["cluster_id"], drill.restore_output["index"]
+                ),
             );
             tokio::time::sleep(rng.millis(3_000, 8_000)).await;
             if let Some(status) = drill.process.try_wait()? {
@@ -48,15 +51,15 @@ pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
 /// The nemesis that runs a drill against the live cluster's database.
 pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
     name: "stray-drill",
-    about: "a drill that mistakenly uses the cluster's database; the restored node must exit on its own",
-    cannot: |properties: &RunProperties| match postgres_skip_reason() {
+    description: "a drill that mistakenly uses the cluster's database; the restored node must exit on its own",
+    skip_reason: |properties: &RunProperties| match postgres_skip_reason() {
         None if properties.nodes > 1 && !fabric::is_inside() => {
             Some("on loopback, the restored node could reach the cluster".to_owned())
         }
         cannot => cannot,
     },
     needs: Requirement::Postgres,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
             let mut drill = Drill::restore(injection, None).await?;
             match tokio::time::timeout(NODE_TIMEOUT, drill.process.wait()).await {
@@ -81,7 +84,7 @@ pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
 /// A node that was restored from a backup.
 struct Drill {
     /// The restore command's description of the new cluster.
-    made: Value,
+    restore_output: Value,
     process: Child,
     data: PathBuf,
     backup: PathBuf,
@@ -93,7 +96,7 @@ impl Drill {
     /// Takes a backup, restores a node from it, and starts the node. The node uses the cluster's database if `database`
     /// is `None`.
     async fn restore(injection: &Injection<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
-        let db = &injection.scene.db;
+        let db = &injection.env.db;
         let (backup, backup_output) = take(injection).await?;
         let file = |ending: &str| Ok::<_, anyhow::Error>(db.dir()?.join(format!("drill-{}{ending}", injection.fault)));
         let config = file(".toml")?;
@@ -111,7 +114,7 @@ impl Drill {
             if rejected.code != EXIT_CONFLICT {
                 injection.record_violation(format!(
                     "a restore alongside the running nodes exited with {:?}: {}",
-                    rejected.code, rejected.error
+                    rejected.code, rejected.stderr
                 ));
             }
             if !fabric::is_inside() {
@@ -130,7 +133,7 @@ impl Drill {
         let args = vec!["serve".into(), "--config".into(), config.into()];
         let process = Launch { program, args, log: log.clone(), ..Launch::default() }.spawn()?;
         Ok(Self {
-            made: restore_output,
+            restore_output,
             process,
             data,
             backup,
@@ -149,7 +152,7 @@ impl Drill {
                 let reply = http.get(&self.url).bearer_auth(ADMIN_KEY).send().await;
                 if let Ok(reply) = reply
                     && let Ok(status) = reply.json::<Value>().await
-                    && status["leader_id"] == self.made["node_id"]
+                    && status["leader_id"] == self.restore_output["node_id"]
                 {
                     return Ok(());
                 }
@@ -175,7 +178,7 @@ const UNREACHABLE_URL: &str = "http://127.0.0.1:1/v1";
 
 /// Returns the first node's configuration, adapted for another machine.
 fn configuration(injection: &Injection<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
-    let db = &injection.scene.db;
+    let db = &injection.env.db;
     let node = db.nodes.first().context("there is no node")?;
     let ip = db.upstream.address.ip();
     let text = std::fs::read_to_string(node.file())?;

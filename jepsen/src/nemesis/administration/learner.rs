@@ -10,10 +10,10 @@ use crate::history::PROMOTE as PROMOTE_NAME;
 /// The nemesis that promotes a learner to a voter.
 pub(in crate::nemesis) const PROMOTE: Nemesis = Nemesis {
     name: PROMOTE_NAME,
-    about: "a member is drained and removed, rejoins as a learner, serves requests, and is promoted to a voter",
-    cannot: needs_three_nodes,
+    description: "a member is drained and removed, rejoins as a learner, serves requests, and is promoted to a voter",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let victim = injection.claim_victim(rng)?;
             let drained = drain(injection, &victim).await;

@@ -30,17 +30,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The nemesis that changes limits under load.
 pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     name: "limits",
-    about: "a key's quota and a pool's rate are set, raised, lowered and lifted; each limit must be enforced",
-    cannot: never_skip,
+    description: "a key's quota and a pool's rate are set, raised, lowered and lifted; each limit must be enforced",
+    skip_reason: never_skip,
     needs: Requirement::Pool,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
             let name = format!("limited-{}", injection.fault);
             let http = ChatClient::new()?;
             let limit = |requests| json!({"tokens_per_day": requests * REQUEST_TOKENS});
             let mut fields = limit(QUOTAS[0]);
             (fields["name"], fields["priority_ceiling"]) = (name.clone().into(), 0.into());
-            let secret = injection.scene.db.admin().create_key(&fields).await?.key;
+            let secret = injection.env.db.admin().create_key(&fields).await?.key;
             let key = (name.as_str(), secret.as_str());
             let path = format!("/quotas/key:{name}");
             let mut before = ServedCount::default();
@@ -49,8 +49,11 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
                 tokio::time::sleep(PROPAGATION_DELAY).await;
                 let passed = send_until_rejected(injection, rng, (&http, key), "429 insufficient_quota").await?;
                 let left = |used: u64| quota.saturating_sub(used);
-                passed.check_range(injection, "a quota", left(before.served + before.unsure), left(before.served));
-                before = ServedCount { served: before.served + passed.served, unsure: before.unsure + passed.unsure };
+                passed.check_range(injection, "a quota", left(before.served + before.uncertain), left(before.served));
+                before = ServedCount {
+                    served: before.served + passed.served,
+                    uncertain: before.uncertain + passed.uncertain,
+                };
             }
             send_with_retry(injection, Method::PUT, &path, Some(&limit(NO_LIMIT))).await?;
             let pool = format!("/pools/{POOL}");
@@ -65,7 +68,7 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
             }
             // Capacity that a node still has when its lease expires is lost, so fewer requests may pass.
             under_rate?.check_range(injection, "a pool", 1, BURST_REQUESTS + 1);
-            let node = rng.pick(&injection.scene.db.nodes).context("there is no node")?;
+            let node = rng.pick(&injection.env.db.nodes).context("there is no node")?;
             let after = send_chat(injection, &http, node, key).await;
             ensure!(matches!(after, Outcome::Ok(_)), "after the limit was lifted, a request failed with {after:?}");
             injection.record_effect(&[], format!("{} requests passed a quota that changed twice", before.served));
@@ -79,13 +82,13 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
 struct ServedCount {
     served: u64,
     /// The number of requests that may have been counted without being served, because a node had a fault.
-    unsure: u64,
+    uncertain: u64,
 }
 
 impl ServedCount {
     /// Reports a violation if the number of served requests is outside the expected range.
     fn check_range(&self, injection: &Injection<'_>, limit_name: &str, min: u64, max: u64) {
-        let Self { served, unsure } = *self;
+        let Self { served, uncertain: unsure } = *self;
         if served > max || served + unsure < min {
             injection.record_violation(format!(
                 "{limit_name} should have allowed {min} to {max} more requests, but served {served} ({unsure} uncertain)"
@@ -101,15 +104,15 @@ async fn send_until_rejected(
     (http, key): (&ChatClient, (&str, &str)),
     rejection: &str,
 ) -> anyhow::Result<ServedCount> {
-    let mut passed = ServedCount { served: 0, unsure: 0 };
+    let mut passed = ServedCount { served: 0, uncertain: 0 };
     for _ in 0..REQUESTS_MAX {
-        let node = rng.pick(&injection.scene.db.nodes).context("there is no node")?;
+        let node = rng.pick(&injection.env.db.nodes).context("there is no node")?;
         match send_chat(injection, http, node, key).await {
             Outcome::Ok(_) => passed.served += 1,
             Outcome::Fail(reason) if reason == rejection => return Ok(passed),
             Outcome::Fail(reason) if reason == "not connected" => tokio::time::sleep(RETRY_DELAY).await,
             Outcome::Fail(_) | Outcome::Unknown(_) => {
-                passed.unsure += 1;
+                passed.uncertain += 1;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }

@@ -82,7 +82,7 @@ async fn send_chat(injection: &Injection<'_>, http: &ChatClient, node: &Node, (n
         output_tokens: OUTPUT_TOKENS,
         ..Chat::default()
     };
-    let recorder = &injection.scene.recorder;
+    let recorder = &injection.env.recorder;
     let op = recorder.start_op(0, node.id, |_| Call::Chat(chat.clone()));
     let outcome = http.call(node, op, &chat, secret).await;
     recorder.finish_op(op, outcome.clone());
@@ -91,8 +91,8 @@ async fn send_chat(injection: &Injection<'_>, http: &ChatClient, node: &Node, (n
 
 /// Returns the cluster status from the first node that knows of a leader.
 async fn status(injection: &Injection<'_>) -> anyhow::Result<Value> {
-    let admin = injection.scene.db.admin();
-    for node in &injection.scene.db.nodes {
+    let admin = injection.env.db.admin();
+    for node in &injection.env.db.nodes {
         match admin.request(node, Method::GET, "/cluster", None).await {
             Ok((200, status)) if status["leader_id"].is_u64() => return Ok(status),
             _ => {}
@@ -125,7 +125,7 @@ async fn wait_for_member(
 
 /// Waits until a node's readiness equals `wanted`.
 async fn wait_for_readiness(injection: &Injection<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
-    let admin = injection.scene.db.admin();
+    let admin = injection.env.db.admin();
     let poll = async {
         while admin.is_ready(node).await != wanted {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -17,10 +17,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The nemesis that changes models under load.
 pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     name: "models",
-    about: "a model is added, given another upstream and removed; every node must apply each change within 1 s",
-    cannot: never_skip,
+    description: "a model is added, given another upstream and removed; every node must apply each change within 1 s",
+    skip_reason: never_skip,
     needs: Requirement::Nothing,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
             let name = format!("added-{}", injection.fault);
             let path = format!("/models/{name}");
@@ -32,7 +32,7 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
                 let method = if body.is_some() { Method::PUT } else { Method::DELETE };
                 change(injection, &method, &path, body.as_ref()).await?;
                 let changed_us = clock::boot_us();
-                for node in &injection.scene.db.nodes {
+                for node in &injection.env.db.nodes {
                     wait_for_route(injection, node, &name, serves, changed_us).await;
                 }
             }
@@ -45,8 +45,8 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
 /// Applies a change through the first node that accepts it. A change that was already applied counts as a success.
 async fn change(injection: &Injection<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS_MAX {
-        for node in &injection.scene.db.nodes {
-            match injection.scene.db.admin().request(node, method.clone(), path, body).await {
+        for node in &injection.env.db.nodes {
+            match injection.env.db.admin().request(node, method.clone(), path, body).await {
                 Ok((200, _)) => return Ok(()),
                 Ok((404, _)) if body.is_none() => return Ok(()),
                 _ => {}
@@ -65,7 +65,7 @@ async fn wait_for_route(injection: &Injection<'_>, node: &Node, name: &str, want
     let path = format!("/routes/{name}");
     for _ in 0..ATTEMPTS_MAX {
         let asked_us = clock::boot_us();
-        let Ok((200, route)) = injection.scene.db.admin().request(node, Method::GET, &path, None).await else { return };
+        let Ok((200, route)) = injection.env.db.admin().request(node, Method::GET, &path, None).await else { return };
         let serves = route["targets"][0]["upstream_model"].as_str();
         if serves == wanted {
             return;

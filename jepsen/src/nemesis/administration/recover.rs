@@ -30,12 +30,12 @@ const POLLS_MAX: u32 = 500;
 /// The nemesis that recovers the cluster from one node's data.
 pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     name: RECOVER_NAME,
-    about: "a majority is lost and one survivor is recovered; the old nodes return, exit, and rejoin with new IDs",
-    cannot: needs_three_nodes,
+    description: "a majority is lost and one survivor is recovered; the old nodes return, exit, and rejoin with new IDs",
+    skip_reason: needs_three_nodes,
     needs: Requirement::Nothing,
-    strike: |injection, rng| {
+    inject: |injection, rng| {
         Box::pin(async move {
-            let nodes = &injection.scene.db.nodes;
+            let nodes = &injection.env.db.nodes;
             let mut lost = nodes.iter().map(|node| injection.claim_node(node)).collect::<anyhow::Result<Vec<_>>>()?;
             rng.shuffle(&mut lost);
             let mut survivors = lost.split_off(nodes.len() / 2 + 1);
@@ -54,7 +54,7 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
             let sure = looks.iter().rev().find(|(_, committed)| *committed <= index);
             let (sure_us, _) = sure.context("the survivor has lost log entries")?;
             let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
-            injection.scene.recorder.record(EventKind::Recovered { sure_us: *sure_us, lost: ids.clone() });
+            injection.env.recorder.record(EventKind::Recovered { sure_us: *sure_us, lost: ids.clone() });
             survivor.start().await?;
             injection
                 .record_effect(&ids, format!("node {} was recovered as cluster {}", survivor.id, made["cluster_id"]));
@@ -62,7 +62,7 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
             for node in &lost {
                 fence(injection, node.member()).await?;
                 node.lose_data()?;
-                injection.scene.recorder.record(EventKind::Rejoined { node: node.id });
+                injection.env.recorder.record(EventKind::Rejoined { node: node.id });
                 add_voter(injection, node).await?;
             }
             Ok(())
@@ -73,7 +73,7 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
 /// Polls the commit index until every survivor has applied the first sampled index. Returns each sample with the time
 /// just before it was taken.
 async fn sample_commit_index(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
-    let db = &injection.scene.db;
+    let db = &injection.env.db;
     let admin = db.admin();
     let index = async |node: &Node, field: &str| -> anyhow::Result<u64> {
         let (_, status) = admin.request(node, Method::GET, "/cluster", None).await?;
@@ -111,7 +111,7 @@ async fn recover(injection: &Injection<'_>, node: &Node, more: &[&str]) -> anyho
     let file = node.file();
     let file = file.to_str().context("the run's folder name is not valid UTF-8")?;
     let words = [&["cluster", "recover", "--config", file], more].concat();
-    injection.scene.db.command(Some(node.id), &words).await?.json()
+    injection.env.db.command(Some(node.id), &words).await?.json()
 }
 
 /// Starts the lost nodes on their old disks and waits until they have exited. Half of the time, they are cut off from
@@ -122,7 +122,7 @@ async fn restart_lost_nodes(
     lost: &[Victim],
     survivor: &Node,
 ) -> anyhow::Result<()> {
-    let fabric = &injection.scene.db.fabric;
+    let fabric = &injection.env.db.fabric;
     if rng.one_in(2) {
         let ids: Vec<u64> = lost.iter().map(|node| node.id).collect();
         fabric.cut(&ids, &[survivor.id])?;
@@ -130,16 +130,16 @@ async fn restart_lost_nodes(
     }
     let mut returning = JoinSet::new();
     for node in lost {
-        returning.spawn(restart_lost_node(injection.scene.db.node(node.id)?.clone()));
+        returning.spawn(restart_lost_node(injection.env.db.node(node.id)?.clone()));
     }
     while let Some(returned) = returning.join_next().await {
-        let RestartOutcome { node, times, said } = returned??;
+        let RestartOutcome { node, times, logged_reason: said } = returned??;
         let (Some((reached_us, ended_us)), true) = (times, said) else {
             let problem = if times.is_some() { "exited without logging the reason" } else { "did not exit" };
             injection.record_violation(format!("node {node} of the old cluster {problem}"));
             continue;
         };
-        injection.scene.recorder.record(EventKind::Returned { node, reached_us, ended_us });
+        injection.env.recorder.record(EventKind::Returned { node, reached_us, ended_us });
     }
     fabric.heal().await
 }
@@ -150,7 +150,7 @@ struct RestartOutcome {
     /// The times at which the node became reachable and exited, or `None` if it did not exit.
     times: Option<(u64, u64)>,
     /// Whether the node logged the reason for its exit.
-    said: bool,
+    logged_reason: bool,
 }
 
 async fn restart_lost_node(node: Arc<Node>) -> anyhow::Result<RestartOutcome> {
@@ -174,5 +174,5 @@ async fn restart_lost_node(node: Arc<Node>) -> anyhow::Result<RestartOutcome> {
     if times.is_none() {
         node.kill().await?;
     }
-    Ok(RestartOutcome { node: node.id, times, said: mentions() > before })
+    Ok(RestartOutcome { node: node.id, times, logged_reason: mentions() > before })
 }

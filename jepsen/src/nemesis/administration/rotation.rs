@@ -23,16 +23,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The nemesis that rotates a key under load.
 pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     name: "rotation",
-    about: "a key is rotated with an overlap and then without one; each secret is tested on every node",
-    cannot: never_skip,
+    description: "a key is rotated with an overlap and then without one; each secret is tested on every node",
+    skip_reason: never_skip,
     needs: Requirement::Pool,
-    strike: |injection, _| {
+    inject: |injection, _| {
         Box::pin(async move {
             let name = format!("rotated-{}", injection.fault);
             let http = ChatClient::new()?;
-            let first = injection.scene.db.admin().create_key(&json!({"name": name, "priority_ceiling": 0})).await?;
+            let first = injection.env.db.admin().create_key(&json!({"name": name, "priority_ceiling": 0})).await?;
             let second = rotate(injection, &first.id, OVERLAP_S).await?;
-            for node in &injection.scene.db.nodes {
+            for node in &injection.env.db.nodes {
                 for (which, secret) in [("old", &first.key), ("new", &second)] {
                     if !accepts_secret(injection, &http, node, (&name, secret)).await? {
                         injection.record_violation(format!(
@@ -44,7 +44,7 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
             }
             let third = rotate(injection, &first.id, 0).await?;
             let rotated_us = clock::boot_us();
-            for node in &injection.scene.db.nodes {
+            for node in &injection.env.db.nodes {
                 if !accepts_secret(injection, &http, node, (&name, &third)).await? {
                     injection.record_violation(format!("node {} rejects the newest secret", node.id));
                 }
@@ -72,7 +72,7 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
 
 /// Rotates a key through the first node that accepts the request, and returns the new secret.
 async fn rotate(injection: &Injection<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
-    let db = &injection.scene.db;
+    let db = &injection.env.db;
     let path = format!("/keys/{id}/rotate");
     let body = json!({"overlap_s": overlap_s});
     for node in &db.nodes {

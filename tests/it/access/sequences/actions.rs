@@ -14,7 +14,7 @@ impl World {
     /// Takes one random action and checks all properties.
     pub(in crate::access) async fn step(&mut self) {
         let before = self.snapshot().await;
-        let actor = match self.below(20) {
+        let actor = match self.random_below(20) {
             0 | 1 => self.join().await,
             2 => self.change_groups().await,
             3 => self.impersonate().await,
@@ -72,7 +72,8 @@ impl World {
     /// An employee keeps a token from an hour ago, which has every group that the employee ever had. The checks then present it.
     fn present_old_token(&mut self) -> String {
         let holder = self.some_employee(4);
-        let claims = merged(self.claims(&holder, &self.people[&holder].ever), &json!({ "iat": now_s() - 3_000 }));
+        let claims =
+            merged(self.claims(&holder, &self.people[&holder].all_time_groups), &json!({ "iat": now_s() - 3_000 }));
         self.history.push(format!("{holder} presents an old token with {}", claims["groups"]));
         let secret = self.issuer.token(&claims);
         self.credentials.push(Credential { secret, holder: holder.clone(), is_personal: true, is_sign_in: false });
@@ -81,9 +82,9 @@ impl World {
 
     /// Returns a credential to act with: often the newest, so that actions build on each other, and often a lead's.
     fn acting_credential(&mut self) -> Credential {
-        let is_root = |credential: &&Credential| self.people[&credential.holder].ever.contains("owners");
+        let is_root = |credential: &&Credential| self.people[&credential.holder].all_time_groups.contains("owners");
         let mut usable: Vec<Credential> = self.credentials.iter().filter(|one| !is_root(one)).cloned().collect();
-        match self.below(4) {
+        match self.random_below(4) {
             0 => usable.drain(..usable.len() - 1).for_each(drop),
             1 | 2 if usable.iter().any(|one| self.is_leads_sign_in(one)) => {
                 usable.retain(|one| self.is_leads_sign_in(one))
@@ -94,15 +95,15 @@ impl World {
     }
 
     fn is_leads_sign_in(&self, credential: &Credential) -> bool {
-        credential.is_sign_in && self.people[&credential.holder].now.contains("leads")
+        credential.is_sign_in && self.people[&credential.holder].current_groups.contains("leads")
     }
 
     async fn call(&mut self) -> String {
         let credential = self.acting_credential();
         let holder = credential.holder.clone();
-        let groups = self.people[&holder].now.clone();
+        let groups = self.people[&holder].current_groups.clone();
         let has_role = credential.is_sign_in && groups.iter().any(|group| !TEAMS.contains(group));
-        let (route, body) = match has_role != (self.below(5) == 0) {
+        let (route, body) = match has_role != (self.random_below(5) == 0) {
             true => self.admin_request(&holder),
             false => self.member_request(),
         };
@@ -113,8 +114,8 @@ impl World {
         if let Some((_, person)) = moved {
             // An admin's move is a legitimate grant.
             let team = TEAMS.into_iter().find(|team| body["team"].as_str().unwrap().starts_with(team)).unwrap();
-            person.now.insert(team);
-            person.ever.insert(team);
+            person.current_groups.insert(team);
+            person.all_time_groups.insert(team);
         }
         let headers =
             if route.contains("/chat/") { vec![("x-tokligence-team", team_name.as_str())] } else { Vec::new() };
@@ -138,7 +139,7 @@ impl World {
         let holder = used.holder.clone();
         if !self.keys.contains(&name) {
             self.keys.push(name.clone());
-            let user = response["user"].as_str().filter(|_| is_admin(&self.people[&holder].now));
+            let user = response["user"].as_str().filter(|_| is_admin(&self.people[&holder].current_groups));
             self.grants.extend(user.map(|user| (name.clone(), user.to_owned())));
         }
         let is_granted = used.is_sign_in && route.contains("/me/") && self.grants.get(&name) == Some(&holder);
@@ -151,13 +152,13 @@ impl World {
     fn some_key(&mut self) -> String {
         // The first keys are the teams' production keys.
         let count = self.pick(&[2, 4, self.keys.len()]);
-        let at = self.below(count);
+        let at = self.random_below(count);
         self.keys[at].clone()
     }
 
     /// Returns one of the first employees. The first four are the leads and members.
     fn some_employee(&mut self, count: usize) -> String {
-        let at = self.below(count);
+        let at = self.random_below(count);
         self.users[at].clone()
     }
 
@@ -178,7 +179,7 @@ impl World {
     fn member_request(&mut self) -> (String, Value) {
         let key = self.some_key();
         let model = self.pick(&MODELS);
-        match self.below(10) {
+        match self.random_below(10) {
             0 | 1 => (
                 "POST /api/v1/me/keys".into(),
                 json!({ "name": self.new_name("own"), "models": self.pick(&[vec![], vec![model]]) }),
@@ -187,19 +188,19 @@ impl World {
             5 => (format!("DELETE /api/v1/me/keys/{}", self.pick(&self.keys.clone())), Value::Null),
             6 => ("POST /api/v1/me/team".into(), json!({ "team": self.some_team() })),
             7 => (self.pick(&["GET /api/v1/me/keys".to_owned(), format!("GET /key/info?key={key}")]), Value::Null),
-            _ => ("POST /v1/chat/completions".into(), crate::rig::sized(model, "x", 30)),
+            _ => ("POST /v1/chat/completions".into(), crate::rig::sized_body(model, "x", 30)),
         }
     }
 
     fn admin_request(&mut self, actor: &str) -> (String, Value) {
-        let is_admin = is_admin(&self.people[actor].now);
+        let is_admin = is_admin(&self.people[actor].current_groups);
         let key = self.some_key();
         let user = self.some_user(actor);
         let email = format!("{}@example.com", self.next_joiner());
         let scopes = self.pick(&[&[][..], &[], &["own", "models"], &["own", "models"], &["admin", "models"]]);
         let role = self.pick(&["gateway_user", "gateway_user", "gateway_user", "auditor", "team_lead", "root_admin"]);
         let new_user = json!({ "name": self.new_name("user"), "email": email, "role": role });
-        match self.below(16) {
+        match self.random_below(16) {
             0..=4 => {
                 let more = [
                     json!({}),
@@ -219,7 +220,7 @@ impl World {
                     json!({ "team": self.some_team() }),
                     json!({ "scopes": scopes }),
                     json!({ "models": [self.pick(&MODELS)] }),
-                    json!({ "suspended": self.below(2) == 0 }),
+                    json!({ "suspended": self.random_below(2) == 0 }),
                 ];
                 (format!("PATCH ~/keys/{key}"), self.pick(&changes))
             }

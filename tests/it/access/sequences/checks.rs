@@ -51,7 +51,7 @@ impl World {
 
     /// Checks that an action changed no key of a team that the actor does not belong to.
     pub(super) async fn check_isolation(&self, actor: &str, before: Option<Snapshot>) {
-        let groups = &self.people[actor].now;
+        let groups = &self.people[actor].current_groups;
         let (Some(before), Some(after), false) = (before, self.snapshot().await, is_admin(groups)) else { return };
         let is_foreign = |team: &str| !groups.contains(team);
         let in_foreign_team =
@@ -75,7 +75,7 @@ impl World {
 
     /// Checks that a response shows no production key of a team that the actor never belonged to, unless an admin granted it.
     pub(super) fn check_response(&self, actor: &str, reply: &ChatReply) {
-        let groups = &self.people[actor].ever;
+        let groups = &self.people[actor].all_time_groups;
         if reply.status >= 300 || is_admin(groups) || groups.contains("audit") {
             return;
         }
@@ -110,10 +110,10 @@ impl World {
         };
         for poll in 1.. {
             let rights = self.observe(&caller).await;
-            if let Some(excess) = rights.excess(&person.ever) {
+            if let Some(excess) = rights.excess(&person.all_time_groups) {
                 fail(&excess, "never had");
             }
-            match rights.excess(&person.now).filter(|_| *is_personal && self.is_database_up) {
+            match rights.excess(&person.current_groups).filter(|_| *is_personal && self.is_database_up) {
                 None => return,
                 Some(excess) if poll == PROPAGATION_POLLS => fail(&excess, "has lost"),
                 Some(_) => tokio::time::sleep(POLL).await,

@@ -15,9 +15,9 @@ pub(super) type Groups = BTreeSet<&'static str>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Person {
-    pub(super) now: Groups,
+    pub(super) current_groups: Groups,
     /// Every group that the person has had.
-    pub(super) ever: Groups,
+    pub(super) all_time_groups: Groups,
 }
 
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ impl World {
         };
         for team in TEAMS {
             let body = json!({ "name": world.name(team), "member_keys": 3, "member_models": team_models(team) });
-            world.nodes[0].must("POST ~/teams", body).await;
+            world.nodes[0].send_ok("POST ~/teams", body).await;
         }
         for (name, groups) in [
             ("lea", &["red", "leads"][..]),
@@ -94,7 +94,7 @@ impl World {
             let name = world.name(&format!("{team}-prod{}", world.keys.len()));
             let user = user.map(|user| world.name(user));
             let body = json!({ "name": name, "team": world.name(team), "user": user, "models": models });
-            let secret = world.nodes[0].must("POST ~/keys", body).await["key"].as_str().unwrap().to_owned();
+            let secret = world.nodes[0].send_ok("POST ~/keys", body).await["key"].as_str().unwrap().to_owned();
             world.canaries.push((team, secret));
             world.grants.extend(user.map(|user| (name.clone(), user)));
             world.keys.push(name);
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Returns a random number below `bound`, by SplitMix64.
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn random_below(&mut self, bound: usize) -> usize {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -116,12 +116,12 @@ impl World {
     }
 
     pub(super) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
-        items[self.below(items.len())].clone()
+        items[self.random_below(items.len())].clone()
     }
 
     /// Returns a client of a random node.
     pub(super) fn client(&mut self, secret: &str) -> Caller {
-        let node = self.below(self.nodes.len());
+        let node = self.random_below(self.nodes.len());
         self.nodes[node].with_secret(secret)
     }
 
@@ -138,13 +138,13 @@ impl World {
         let claims = crate::access::issuer::merged(self.claims(name, &groups), chosen);
         // The outcome of a failed request is unknown, so rights are gained before it and lost only after it.
         let person = self.people.entry(name.to_owned()).or_default();
-        person.now.extend(&groups);
-        person.ever.extend(&groups);
+        person.current_groups.extend(&groups);
+        person.all_time_groups.extend(&groups);
         let body = self.issuer.sign_in_body("company", &claims);
         let reply = self.client("none").send("POST /api/v1/sign-in", &body, &[]).await;
         self.history.push(format!("{name} signs in with {groups:?} {chosen}: {}", reply.status));
         let Some(secret) = reply.json()["key"].as_str().map(str::to_owned) else { return false };
-        self.people.get_mut(name).unwrap().now = groups;
+        self.people.get_mut(name).unwrap().current_groups = groups;
         self.credentials.push(Credential { secret, holder: name.to_owned(), is_personal: true, is_sign_in: true });
         true
     }

@@ -75,12 +75,12 @@ pub(crate) struct MockCompletion {
     choices: u64,
     /// The number of output tokens per choice.
     output: u64,
-    finish: &'static str,
+    finish_reason: &'static str,
     text: Option<String>,
     usage: Option<Value>,
     include_usage: bool,
-    per_chunk: u64,
-    form: ApiFormat,
+    tokens_per_chunk: u64,
+    format: ApiFormat,
     tools: Vec<(String, String, String)>,
 }
 
@@ -97,7 +97,7 @@ impl MockCompletion {
             model: serde_json::to_string(&params.model).expect("a string is JSON"),
             choices,
             output,
-            finish: if !reply.tools.is_empty() {
+            finish_reason: if !reply.tools.is_empty() {
                 "tool_calls"
             } else if cap == Some(output) {
                 "length"
@@ -107,15 +107,15 @@ impl MockCompletion {
             text: reply.text.clone(),
             usage: usage(&reply.usage, prompt, output * choices),
             include_usage: params.stream_options.as_ref().and_then(|o| o.include_usage).unwrap_or(false),
-            per_chunk: reply.tokens_per_chunk.max(1),
-            form: ApiFormat::from_path(&request.path),
+            tokens_per_chunk: reply.tokens_per_chunk.max(1),
+            format: ApiFormat::from_path(&request.path),
             tools: reply.tools.clone(),
         }
     }
 
     /// Returns whether the response includes usage. Only OpenAI chat streams omit it, unless the client requests it.
     pub(crate) fn includes_usage(&self, stream: bool) -> bool {
-        !stream || self.include_usage || self.form != ApiFormat::Openai
+        !stream || self.include_usage || self.format != ApiFormat::Openai
     }
 
     /// Returns the reported input and output token counts, if they are numbers.
@@ -126,7 +126,7 @@ impl MockCompletion {
 
     /// Returns the number of content chunks in the stream.
     pub(crate) fn chunks(&self) -> u64 {
-        if self.text.is_some() { 1 } else { self.output.div_ceil(self.per_chunk) }
+        if self.text.is_some() { 1 } else { self.output.div_ceil(self.tokens_per_chunk) }
     }
 
     /// Returns the number of output tokens in content chunk `index`.
@@ -134,7 +134,7 @@ impl MockCompletion {
         let one = if self.text.is_some() {
             self.output
         } else {
-            self.per_chunk.min(self.output.saturating_sub(index * self.per_chunk))
+            self.tokens_per_chunk.min(self.output.saturating_sub(index * self.tokens_per_chunk))
         };
         one * self.choices
     }
@@ -146,8 +146,8 @@ impl MockCompletion {
 
     /// Returns the body of a non-streaming response.
     pub(crate) fn body(&self) -> Vec<u8> {
-        if self.form != ApiFormat::Openai {
-            return formats::body(self.form, &self.response_content()).into_bytes();
+        if self.format != ApiFormat::Openai {
+            return formats::body(self.format, &self.response_content()).into_bytes();
         }
         let content = match &self.text {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
@@ -165,7 +165,7 @@ impl MockCompletion {
             }
             out.push_str(&format!(
                 r#"{{"index":{choice},"message":{{"role":"assistant","content":{content},"refusal":null{tools}}},"logprobs":null,"finish_reason":"{}"}}"#,
-                self.finish
+                self.finish_reason
             ));
         }
         out.push(']');
@@ -178,8 +178,8 @@ impl MockCompletion {
 
     /// Returns the events that open a stream.
     pub(crate) fn opening_events(&self) -> Vec<String> {
-        if self.form != ApiFormat::Openai {
-            return formats::opening_events(self.form, &self.response_content());
+        if self.format != ApiFormat::Openai {
+            return formats::opening_events(self.format, &self.response_content());
         }
         self.per_choice(r#"{"role":"assistant","content":""}"#, "null")
     }
@@ -190,16 +190,16 @@ impl MockCompletion {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
             None => format!("\"{}\"", self.words(self.tokens_in(index) / self.choices)),
         };
-        if self.form != ApiFormat::Openai {
-            return formats::content(self.form, &self.response_content(), index, &content);
+        if self.format != ApiFormat::Openai {
+            return formats::content(self.format, &self.response_content(), index, &content);
         }
         self.per_choice(&format!(r#"{{"content":{content}}}"#), "null")
     }
 
     /// Returns the events that follow the content, including the finish reason and any requested usage.
     pub(crate) fn closing_events(&self) -> Vec<String> {
-        if self.form != ApiFormat::Openai {
-            return formats::closing_events(self.form, &self.response_content(), self.chunks());
+        if self.format != ApiFormat::Openai {
+            return formats::closing_events(self.format, &self.response_content(), self.chunks());
         }
         let mut events = Vec::new();
         for (index, (id, name, arguments)) in self.tools.iter().enumerate() {
@@ -213,7 +213,7 @@ impl MockCompletion {
                 events.extend(self.per_choice(&json!({"tool_calls": [call]}).to_string(), "null"));
             }
         }
-        events.extend(self.per_choice("{}", &format!("\"{}\"", self.finish)));
+        events.extend(self.per_choice("{}", &format!("\"{}\"", self.finish_reason)));
         if let (true, Some(usage)) = (self.include_usage, &self.usage) {
             events.push(format!("{}[],\"usage\":{usage}}}", self.prefix()));
         }
@@ -222,7 +222,7 @@ impl MockCompletion {
 
     /// Returns whether streams in this API format end with a `[DONE]` marker.
     pub(crate) fn has_done(&self) -> bool {
-        self.form == ApiFormat::Openai
+        self.format == ApiFormat::Openai
     }
 
     fn response_content(&self) -> ResponseContent<'_> {
@@ -230,7 +230,7 @@ impl MockCompletion {
             id: self.seq,
             model: &self.model,
             text: self.text.clone().unwrap_or_else(|| self.words(self.output)),
-            finish: self.finish,
+            finish: self.finish_reason,
             tools: &self.tools,
             usage: self.usage.as_ref(),
         }

@@ -41,7 +41,7 @@ pub struct Options {
     /// The address to bind, by default `127.0.0.1:0`. Port 0 selects a free port.
     pub listen: Option<SocketAddr>,
     /// Whether to keep only counters and discard headers, bodies and call records.
-    pub lean: bool,
+    pub counters_only: bool,
     /// The initial script.
     pub script: Script,
 }
@@ -75,7 +75,7 @@ impl Upstream {
         let listener = socket.listen(16 * 1024)?;
         let addr = listener.local_addr()?;
         let shared = Arc::new(UpstreamState {
-            recorder: Arc::new(Recorder::new(options.lean)),
+            recorder: Arc::new(Recorder::new(options.counters_only)),
             script: RwLock::new(Arc::new(ActiveScript::new(options.script))),
             gates: Gates::default(),
         });
@@ -205,22 +205,22 @@ impl UpstreamState {
 #[derive(Debug)]
 struct ActiveScript {
     script: Script,
-    left: Mutex<Vec<u64>>,
-    allowance: Option<Buckets>,
+    remaining_uses: Mutex<Vec<u64>>,
+    rate_limits: Option<Buckets>,
 }
 
 impl ActiveScript {
     fn new(script: Script) -> Self {
         let left = script.rules.iter().map(|rule| rule.times.unwrap_or(u64::MAX)).collect();
         let allowance = script.allowance.map(Buckets::new);
-        Self { script, left: Mutex::new(left), allowance }
+        Self { script, remaining_uses: Mutex::new(left), rate_limits: allowance }
     }
 
     fn choose(&self, request: &Request, model: &str) -> &Reply {
         if self.script.rules.is_empty() {
             return &self.script.otherwise;
         }
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.remaining_uses.lock().unwrap_or_else(PoisonError::into_inner);
         for (rule, left) in self.script.rules.iter().zip(left.iter_mut()) {
             if *left > 0 && matches(rule, request, model) {
                 *left -= 1;
@@ -322,7 +322,7 @@ async fn respond_to_chat(
         call.stream = params.stream.unwrap_or(false);
         call.max_tokens = params.cap();
     }
-    if !shared.recorder.lean {
+    if !shared.recorder.counters_only {
         call.path.clone_from(&request.path);
         call.headers.clone_from(&request.headers);
         call.body = request.body.to_vec();
@@ -332,7 +332,7 @@ async fn respond_to_chat(
     match parsed {
         Ok(params) => {
             let mut reply = Cow::Borrowed(script.choose(request, &params.model));
-            if let Some(allowance) = &script.allowance {
+            if let Some(allowance) = &script.rate_limits {
                 let (fits, headers) = allowance.take();
                 let reply = reply.to_mut();
                 reply.headers.extend(headers);
@@ -343,7 +343,7 @@ async fn respond_to_chat(
             playback::play(conn, request, &params, &reply, &shared.gates, &mut open).await
         }
         Err(error) => {
-            open.said.status = 400;
+            open.sent.status = 400;
             open.finish();
             conn.write(&control::reply(400, chat::error_body(400, &error.to_string()))).await?;
             Ok(ConnAction::KeepOpen)

@@ -55,7 +55,7 @@ pub(crate) async fn play(
     let completion = MockCompletion::new(open.seq, request, params, reply);
     let stream = params.stream.unwrap_or(false);
     if completion.includes_usage(stream) && reply.act == ReplyAction::Answer {
-        (open.said.prompt_tokens, open.said.completion_tokens) = completion.reported_tokens();
+        (open.sent.prompt_tokens, open.sent.completion_tokens) = completion.reported_tokens();
     }
     if stream {
         play_stream(conn, &request.path, reply, &completion, open).await
@@ -76,7 +76,7 @@ async fn play_status(
         .map_or_else(|| chat::error_for_path(&request.path, status, "scripted error"), |text| text.as_bytes().to_vec());
     let mut out = wire::head(status, "application/json", &reply.headers, &Framing::Length(body.len()));
     out.extend_from_slice(&body);
-    open.said.status = status;
+    open.sent.status = status;
     open.finish();
     conn.write(&out).await?;
     Ok(ConnAction::KeepOpen)
@@ -93,9 +93,9 @@ async fn play_plain(
     let mut out = wire::head(200, "application/json", &reply.headers, &Framing::Length(body.len()));
     let head_len = out.len();
     out.extend_from_slice(&body);
-    open.said.status = 200;
+    open.sent.status = 200;
     if reply.act == ReplyAction::Answer {
-        open.said.emitted_tokens = completion.tokens();
+        open.sent.emitted_tokens = completion.tokens();
         open.finish();
         conn.write(&out).await?;
         return Ok(ConnAction::KeepOpen);
@@ -113,7 +113,7 @@ async fn play_stream(
 ) -> Result<ConnAction, DisconnectError> {
     let mut writer = EventWriter::new(reply);
     writer.out = wire::head(200, "text/event-stream", &reply.headers, &Framing::Chunked);
-    open.said.status = 200;
+    open.sent.status = 200;
     writer.events(&completion.opening_events());
     writer.flush(conn).await?;
     let chunks = completion.chunks();
@@ -128,7 +128,7 @@ async fn play_stream(
         let spread = Duration::from_millis(reply.spread_ms.saturating_mul(index + 1) / chunks.max(1));
         pause(conn, started + spread + Duration::from_millis(reply.chunk_delay_ms.saturating_mul(index + 1))).await?;
         writer.events(&completion.content(index));
-        open.said.emitted_tokens += completion.tokens_in(index);
+        open.sent.emitted_tokens += completion.tokens_in(index);
         writer.flush(conn).await?;
     }
     match reply.act {

@@ -24,14 +24,14 @@ pub struct ProviderLimits {
 /// The token buckets that enforce [`ProviderLimits`].
 #[derive(Debug)]
 pub(crate) struct Buckets {
-    allowance: ProviderLimits,
+    limits: ProviderLimits,
     levels: Mutex<([f64; 2], Instant)>,
 }
 
 impl Buckets {
     pub(crate) fn new(allowance: ProviderLimits) -> Self {
         let first = allowance.rates().map(|per_min| per_min * allowance.begins_with_s as f64 / 60.0);
-        Self { allowance, levels: Mutex::new((first, Instant::now())) }
+        Self { limits: allowance, levels: Mutex::new((first, Instant::now())) }
     }
 
     /// Tries to admit one request. Returns whether the request was admitted, and the rate limit headers.
@@ -39,9 +39,9 @@ impl Buckets {
         let mut guard = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
         let (levels, at) = &mut *guard;
         let now = Instant::now();
-        let costs = [1.0, self.allowance.input_tokens_each as f64];
+        let costs = [1.0, self.limits.input_tokens_each as f64];
         let passed = now.duration_since(std::mem::replace(at, now)).as_secs_f64();
-        let rates = self.allowance.rates();
+        let rates = self.limits.rates();
         let mut fits = true;
         for ((level, per_min), cost) in levels.iter_mut().zip(rates).zip(costs) {
             *level = (*level + per_min * passed / 60.0).min(per_min);

@@ -108,18 +108,18 @@ struct CallLog {
 /// The upstream's request recorder. If `counters_only` is set, it keeps only counters.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    pub(crate) lean: bool,
-    book: Mutex<CallLog>,
+    pub(crate) counters_only: bool,
+    log: Mutex<CallLog>,
     pub(crate) changed: Notify,
 }
 
 impl Recorder {
     pub(crate) fn new(counters_only: bool) -> Self {
-        Self { lean: counters_only, ..Self::default() }
+        Self { counters_only, ..Self::default() }
     }
 
     fn lock_log(&self) -> MutexGuard<'_, CallLog> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the arrival of a call and returns a guard that records its end.
@@ -142,12 +142,12 @@ impl Recorder {
         let model = call.model.clone();
         call.seq = seq;
         call.in_flight_at_arrival = log.stats.in_flight;
-        if !self.lean {
+        if !self.counters_only {
             log.calls.insert(seq, call);
         }
         drop(guard);
         self.changed.notify_waiters();
-        CallGuard { recorder: Arc::clone(self), seq, model, over: false, said: SentSummary::default() }
+        CallGuard { recorder: Arc::clone(self), seq, model, has_ended: false, sent: SentSummary::default() }
     }
 
     pub(crate) fn count_connection(&self) {
@@ -203,8 +203,8 @@ pub(crate) struct CallGuard {
     recorder: Arc<Recorder>,
     pub(crate) seq: u64,
     model: String,
-    over: bool,
-    pub(crate) said: SentSummary,
+    has_ended: bool,
+    pub(crate) sent: SentSummary,
 }
 
 impl CallGuard {
@@ -217,7 +217,7 @@ impl CallGuard {
     }
 
     fn end(&mut self, early: bool) {
-        if std::mem::replace(&mut self.over, true) {
+        if std::mem::replace(&mut self.has_ended, true) {
             return;
         }
         let mut guard = self.recorder.lock_log();
@@ -226,8 +226,8 @@ impl CallGuard {
         stats.ended += 1;
         stats.in_flight = stats.in_flight.saturating_sub(1);
         stats.closed_early += u64::from(early);
-        stats.prompt_tokens = stats.prompt_tokens.saturating_add(self.said.prompt_tokens.unwrap_or(0));
-        stats.completion_tokens = stats.completion_tokens.saturating_add(self.said.completion_tokens.unwrap_or(0));
+        stats.prompt_tokens = stats.prompt_tokens.saturating_add(self.sent.prompt_tokens.unwrap_or(0));
+        stats.completion_tokens = stats.completion_tokens.saturating_add(self.sent.completion_tokens.unwrap_or(0));
         if let Some(model) = log.models.get_mut(&self.model) {
             model.in_flight = model.in_flight.saturating_sub(1);
         }
@@ -235,10 +235,10 @@ impl CallGuard {
             let now = clock::boot_us();
             call.ended_us = Some(now);
             call.closed_early_at = early.then_some(now);
-            call.status = self.said.status;
-            call.prompt_tokens = self.said.prompt_tokens;
-            call.completion_tokens = self.said.completion_tokens;
-            call.emitted_tokens = self.said.emitted_tokens;
+            call.status = self.sent.status;
+            call.prompt_tokens = self.sent.prompt_tokens;
+            call.completion_tokens = self.sent.completion_tokens;
+            call.emitted_tokens = self.sent.emitted_tokens;
         }
         drop(guard);
         self.recorder.changed.notify_waiters();

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const MAX_HEAD: usize = 256 * 1024;
-const MAX_AHEAD: usize = 1024 * 1024;
+const MAX_READ_AHEAD: usize = 1024 * 1024;
 
 /// An HTTP request as it was received.
 #[derive(Debug)]
@@ -48,30 +48,30 @@ impl From<io::Error> for DisconnectError {
 #[derive(Debug)]
 pub(crate) struct Conn {
     stream: TcpStream,
-    ahead: BytesMut,
+    read_buffer: BytesMut,
 }
 
 impl Conn {
     pub(crate) fn new(stream: TcpStream) -> Self {
         // Without TCP_NODELAY, small chunks wait for the peer's delayed ACK. A failure here only adds latency.
         let _ = stream.set_nodelay(true);
-        Self { stream, ahead: BytesMut::with_capacity(8 * 1024) }
+        Self { stream, read_buffer: BytesMut::with_capacity(8 * 1024) }
     }
 
     /// Reads the next request. Returns `None` if the client closed the connection cleanly.
     pub(crate) async fn read(&mut self) -> Result<Option<Request>, DisconnectError> {
         let head = loop {
-            if let Some(head) = parse_head(&self.ahead)? {
+            if let Some(head) = parse_head(&self.read_buffer)? {
                 break head;
             }
-            if self.ahead.len() > MAX_HEAD {
+            if self.read_buffer.len() > MAX_HEAD {
                 return Err(DisconnectError);
             }
-            if self.stream.read_buf(&mut self.ahead).await? == 0 {
-                return if self.ahead.is_empty() { Ok(None) } else { Err(DisconnectError) };
+            if self.stream.read_buf(&mut self.read_buffer).await? == 0 {
+                return if self.read_buffer.is_empty() { Ok(None) } else { Err(DisconnectError) };
             }
         };
-        self.ahead.advance(head.len);
+        self.read_buffer.advance(head.len);
         let mut request = head.request;
         request.arrived_us = clock::boot_us();
         if head.expects_continue {
@@ -93,13 +93,13 @@ impl Conn {
     pub(crate) async fn run_while_connected<T>(&mut self, work: impl Future<Output = T>) -> Result<T, DisconnectError> {
         tokio::pin!(work);
         loop {
-            if self.ahead.len() > MAX_AHEAD {
+            if self.read_buffer.len() > MAX_READ_AHEAD {
                 return Ok(work.await);
             }
             tokio::select! {
                 biased;
                 done = &mut work => return Ok(done),
-                read = self.stream.read_buf(&mut self.ahead) => {
+                read = self.stream.read_buf(&mut self.read_buffer) => {
                     if read? == 0 {
                         return Err(DisconnectError);
                     }
@@ -115,9 +115,9 @@ impl Conn {
     }
 
     async fn fill(&mut self, length: usize) -> Result<(), DisconnectError> {
-        self.ahead.reserve(length.saturating_sub(self.ahead.len()));
-        while self.ahead.len() < length {
-            if self.stream.read_buf(&mut self.ahead).await? == 0 {
+        self.read_buffer.reserve(length.saturating_sub(self.read_buffer.len()));
+        while self.read_buffer.len() < length {
+            if self.stream.read_buf(&mut self.read_buffer).await? == 0 {
                 return Err(DisconnectError);
             }
         }
@@ -126,17 +126,17 @@ impl Conn {
 
     async fn take(&mut self, length: usize) -> Result<Bytes, DisconnectError> {
         self.fill(length).await?;
-        Ok(self.ahead.split_to(length).freeze())
+        Ok(self.read_buffer.split_to(length).freeze())
     }
 
     async fn take_line(&mut self) -> Result<Bytes, DisconnectError> {
         loop {
-            if let Some(end) = memchr::memmem::find(&self.ahead, b"\r\n") {
-                let line = self.ahead.split_to(end).freeze();
-                self.ahead.advance(2);
+            if let Some(end) = memchr::memmem::find(&self.read_buffer, b"\r\n") {
+                let line = self.read_buffer.split_to(end).freeze();
+                self.read_buffer.advance(2);
                 return Ok(line);
             }
-            self.fill(self.ahead.len() + 1).await?;
+            self.fill(self.read_buffer.len() + 1).await?;
         }
     }
 

@@ -161,7 +161,7 @@ async fn send(
 }
 
 fn alert(at: Stamp, effect: &Effect) -> Alert {
-    let Effect::QuotaReached { scope, kind, window, percent, used, most } = *effect;
+    let Effect::QuotaReached { scope, kind, window, percent, used, limit: most } = *effect;
     let scope_name = store::format::scope(scope);
     let quota = quota_name(kind);
     let digest = Sha256::digest(format!("{scope_name} {quota} {window} {percent}"));

@@ -154,7 +154,7 @@ async fn check_repeatedly(
     let mut seen = HeartbeatCounts::new();
     let mut others = OtherClusters::default();
     let mut own_heartbeats = OwnHeartbeats::default();
-    while group.fatal().borrow().is_none() {
+    while group.watch_fatal_error().borrow().is_none() {
         // Poll quickly, also at startup: a node of a replaced cluster serves requests until its first check.
         if !reporter.may_run() || !identity.database().is_prepared() {
             tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
@@ -198,10 +198,10 @@ async fn check_replacement(
     }
     for (old, replacement) in group.replaced_clusters() {
         let is_silent = match replacement {
-            ReplacementStatus::Now => true,
+            ReplacementStatus::Confirmed => true,
             // With SQLite, clusters write no regular heartbeats.
-            ReplacementStatus::IfSilent if !database.is_server() => continue,
-            ReplacementStatus::IfSilent => {
+            ReplacementStatus::IfUnresponsive if !database.is_server() => continue,
+            ReplacementStatus::IfUnresponsive => {
                 let (heartbeats, _) = read(database, &hex::encode(old)).await?;
                 let (last, idle_checks) = seen.get(&old).copied().unwrap_or((heartbeats, 0));
                 if heartbeats != last {
@@ -225,9 +225,9 @@ async fn check_replacement(
 /// Tracks this cluster's own heartbeat count, which grows by more than one per check if two processes write heartbeats.
 #[derive(Debug, Default)]
 struct OwnHeartbeats {
-    last: Option<u64>,
+    last_count: Option<u64>,
     /// The number of consecutive checks in which the count grew by more than one.
-    twice: u32,
+    duplicate_streak: u32,
 }
 
 /// On the leader, writes this cluster's heartbeat and checks for another running cluster or a second copy of this
@@ -255,11 +255,11 @@ async fn check_duplicates(
     }
     write_heartbeat(database, &own_id).await?;
     let (heartbeats, _) = read(database, &own_id).await?;
-    let has_second_writer = own_heartbeats.last.is_some_and(|last| heartbeats > last + 1);
-    own_heartbeats.twice = if has_second_writer { own_heartbeats.twice + 1 } else { 0 };
-    own_heartbeats.last = Some(heartbeats);
+    let has_second_writer = own_heartbeats.last_count.is_some_and(|last| heartbeats > last + 1);
+    own_heartbeats.duplicate_streak = if has_second_writer { own_heartbeats.duplicate_streak + 1 } else { 0 };
+    own_heartbeats.last_count = Some(heartbeats);
     // Two nodes may briefly both write heartbeats after a leader change.
-    let duplicate_node = (own_heartbeats.twice >= MISSED_HEARTBEATS_MAX)
+    let duplicate_node = (own_heartbeats.duplicate_streak >= MISSED_HEARTBEATS_MAX)
         .then(|| format!("cluster {own_id} has two leaders because its data was copied and both copies are running"));
     duplicates.set(DuplicateInstances::DUPLICATE_NODE, duplicate_node);
     Ok(())
@@ -303,7 +303,7 @@ mod tests {
             .await
             .unwrap()
             .unwrap();
-        let reason = group.fatal().borrow().clone().unwrap();
+        let reason = group.watch_fatal_error().borrow().clone().unwrap();
         assert!(reason.contains("was replaced by cluster another"), "{reason}");
     }
 }

@@ -36,13 +36,13 @@ pub struct Telemetry {
     config: gateway_config::Telemetry,
     identity: Identity,
     leader: Leader,
-    newest: Arc<Mutex<Option<String>>>,
+    newest_version: Arc<Mutex<Option<String>>>,
 }
 
 impl Telemetry {
     /// Creates the reporter for this node.
     pub fn new(config: gateway_config::Telemetry, identity: Identity, leader: Leader) -> Self {
-        Self { config, identity, leader, newest: Arc::default() }
+        Self { config, identity, leader, newest_version: Arc::default() }
     }
 
     /// Returns the reason that telemetry is not sent, or `None` if it is sent.
@@ -73,7 +73,7 @@ impl Telemetry {
 
     /// Returns the newest gateway version that the receiver reported.
     pub fn newest_version(&self) -> Option<String> {
-        self.newest.lock().clone()
+        self.newest_version.lock().clone()
     }
 
     /// Returns the telemetry status as shown to operators.
@@ -168,7 +168,7 @@ impl Telemetry {
             read.extend_from_slice(&chunk);
         }
         let reply: Value = serde_json::from_slice(&read).unwrap_or_default();
-        *self.newest.lock() = parse_version(&reply["newest_version"]);
+        *self.newest_version.lock() = parse_version(&reply["newest_version"]);
         tracing::debug!(at_us = clock::wall_us(), "sent telemetry");
         Ok(())
     }

@@ -46,8 +46,8 @@ pub(crate) async fn invalidate(app: &App, id: [u8; 16]) -> bool {
 }
 
 async fn apply_change(app: &App, scope: Scope) -> bool {
-    let has_read = app.caches.reload().await;
-    if let Some(store) = app.answers.store() {
+    let has_read = app.cache_settings.reload().await;
+    if let Some(store) = app.response_store.store() {
         store.remove_cached(scope).await;
     }
     has_read
@@ -55,6 +55,6 @@ async fn apply_change(app: &App, scope: Scope) -> bool {
 
 /// Returns the sizes of this node's caches.
 pub(crate) fn local_sizes(app: &App) -> CacheSizes {
-    let size_entry = |scope: Scope| Some((hex::encode(scope.id), app.answers.store()?.cache_size(scope)));
-    app.caches.scopes().into_iter().filter_map(size_entry).collect()
+    let size_entry = |scope: Scope| Some((hex::encode(scope.id), app.response_store.store()?.cache_size(scope)));
+    app.cache_settings.scopes().into_iter().filter_map(size_entry).collect()
 }

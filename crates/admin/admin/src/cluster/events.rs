@@ -74,7 +74,7 @@ impl Capacity {
         // Entries that only record a new leader have no timestamp, so use the next entry's timestamp.
         let time_of = async |index: u64| -> Result<Option<u64>, AdminError> {
             let events = group.events(index, TIMESTAMP_SCAN_MAX, Duration::ZERO).await.map_err(to_admin_error)?;
-            Ok(events.iter().find_map(|event| match &event.what {
+            Ok(events.iter().find_map(|event| match &event.payload {
                 EventPayload::Ops(entry) => Some(self.wall_us(entry.stamp)),
                 _ => None,
             }))
@@ -108,10 +108,10 @@ impl Capacity {
     }
 
     fn event_view(&self, event: Event) -> EventLogEntry {
-        let Event { index, term, what } = event;
+        let Event { index, term, payload: what } = event;
         let without_time = |op: Value| EventLogEntry { index, term, time: None, void: false, ops: vec![op] };
         match what {
-            EventPayload::Leads => without_time(json!({ "op": "term", "term": term })),
+            EventPayload::NewLeader => without_time(json!({ "op": "term", "term": term })),
             EventPayload::Members(members) => {
                 let members = members.iter().map(|(id, addr, votes)| json!({ "id": id, "addr": addr, "votes": votes }));
                 without_time(json!({ "op": "members", "members": members.collect::<Vec<_>>() }))
@@ -146,7 +146,9 @@ impl Capacity {
 
 fn to_admin_error(error: HistoryError) -> AdminError {
     match error {
-        HistoryError::Purged { .. } | HistoryError::ToCome { .. } => AdminError::invalid("index", error.to_string()),
+        HistoryError::Purged { .. } | HistoryError::NotApplied { .. } => {
+            AdminError::invalid("index", error.to_string())
+        }
         HistoryError::Io(cause) => {
             tracing::error!(%cause, "failed to read the event log for an admin request");
             AdminError::Internal

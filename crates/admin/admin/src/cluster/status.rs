@@ -45,7 +45,7 @@ pub(crate) enum ClusterChange {
         /// The ID of the node.
         id: u64,
         /// Whether to start draining (`true`) or stop draining (`false`).
-        on: bool,
+        is_draining: bool,
         /// The actor who requested the change.
         by: String,
     },
@@ -67,7 +67,7 @@ impl Capacity {
     /// Encodes this node's copy of the ledger and `files` as a backup file that can be restored.
     pub(crate) async fn backup(&self, files: BTreeMap<String, Vec<u8>>) -> Result<Vec<u8>, AdminError> {
         if !self.has_ledger_state() {
-            return Err(AdminError::NothingKnown);
+            return Err(AdminError::CommitIndexUnknown);
         }
         let backup = self.leader.group().backup().await;
         backup
@@ -81,7 +81,7 @@ impl Capacity {
         let changed = |index: Result<u64, ChangeError>| index.map(drop).map_err(to_admin_error);
         match change {
             ClusterChange::Finalize => self.leader.finalize().await.map(drop).map_err(finalize_error),
-            ClusterChange::Drain { id, on, by } => self.drain(id, on, &by).await,
+            ClusterChange::Drain { id, is_draining: on, by } => self.drain(id, on, &by).await,
             ClusterChange::Fence { id, by } => self.fence(id, &by).await,
             ClusterChange::Add { id, addr } => changed(group.add(id, addr).await),
             ClusterChange::Promote(id) => changed(group.promote(id).await),
@@ -145,7 +145,9 @@ impl Capacity {
             Some((state.lease_id(NodeId(id))?.incarnation, Stamp(renewed_at.0 + LEASE_US)))
         });
         row.ok_or_else(|| {
-            AdminError::Unknown(format!("Node {id} was not found. Run `gateway cluster status` to see all nodes."))
+            AdminError::NotFoundWithMessage(format!(
+                "Node {id} was not found. Run `gateway cluster status` to see all nodes."
+            ))
         })
     }
 
@@ -160,7 +162,7 @@ impl Capacity {
         // If no majority agrees on the time, it is unknown which clock is wrong.
         let is_off = clocks.skewed_members().any(|(node, _)| node == self.node.0 || !clocks.is_agreed);
         let clock = is_off.then(|| clock_warning(clocks.is_agreed));
-        let expires_at = group.certificates().iter().map(|ending| ending.ends).min();
+        let expires_at = group.certificates().iter().map(|ending| ending.expires_at).min();
         expires_at.and_then(certificate_warning).into_iter().chain(clock).collect()
     }
 
@@ -200,12 +202,12 @@ fn node_view(leader: &Leader, member: Member, status: Option<MemberStatus>, mark
         Role::Learner => "learner",
     };
     let part = leader.with_state(|state| state.node_status(NodeId(member.id)));
-    let marks = status.as_ref().map(|status| &status.marks);
+    let marks = status.as_ref().map(|status| &status.digests);
     let digest = marks.and_then(|marks| match mark {
         Some(mark) => marks.get_key_value(&mark),
         None => marks.last_key_value(),
     });
-    let certificate_expiry = status.as_ref().and_then(|status| status.certificate_ends);
+    let certificate_expiry = status.as_ref().and_then(|status| status.certificate_expires_at);
     let clock_ahead_us = status.as_ref().and_then(|status| status.clock_ahead_us);
     let clock = clock_ahead_us
         .filter(|ahead| ahead.unsigned_abs() > SKEW_MAX_US)
@@ -220,7 +222,7 @@ fn node_view(leader: &Leader, member: Member, status: Option<MemberStatus>, mark
         part: part.filter(|part| *part != NodeStatus::Active).map(|part| status_name(part).to_owned()),
         digest: digest.map(|(_, digest)| Digest(*digest).to_string()),
         digest_index: digest.map(|(&index, _)| index),
-        damaged: status.as_ref().is_some_and(|status| status.is_damaged),
+        damaged: status.as_ref().is_some_and(|status| status.is_corrupt),
         id: member.id,
         addr: member.addr,
         role: role.to_owned(),
@@ -238,9 +240,9 @@ fn clock_warning(is_agreed: bool) -> &'static str {
 
 fn certificate_warning(expires_at: u64) -> Option<&'static str> {
     match expiry_status(expires_at) {
-        ExpiryStatus::Past => Some("certificate_expired"),
-        ExpiryStatus::Soon => Some("certificate_expires_soon"),
-        ExpiryStatus::Far => None,
+        ExpiryStatus::Expired => Some("certificate_expired"),
+        ExpiryStatus::ExpiringSoon => Some("certificate_expires_soon"),
+        ExpiryStatus::Valid => None,
     }
 }
 
@@ -261,20 +263,20 @@ fn conflict(problem: String) -> AdminError {
 
 fn finalize_error(error: FinalizeError) -> AdminError {
     match error {
-        FinalizeError::Silent(_) | FinalizeError::Nothing { .. } => {
+        FinalizeError::Unresponsive(_) | FinalizeError::NoHigherLevel { .. } => {
             AdminError::Conflict { field: "level".to_owned(), problem: error.to_string() }
         }
-        FinalizeError::Unproposed(ProposeError::Indeterminate) => {
+        FinalizeError::ProposalFailed(ProposeError::Indeterminate) => {
             AdminError::Indeterminate("Run `gateway cluster upgrade status` before you try again.".to_owned())
         }
-        FinalizeError::Unproposed(_) => AdminError::Unavailable("the ledger".to_owned()),
+        FinalizeError::ProposalFailed(_) => AdminError::Unavailable("the ledger".to_owned()),
     }
 }
 
 fn to_admin_error(error: ChangeError) -> AdminError {
     match error {
         ChangeError::NoLeader => AdminError::Unavailable("the leader of the group".to_owned()),
-        ChangeError::Refused(problem) => AdminError::Conflict { field: "member".to_owned(), problem },
+        ChangeError::Rejected(problem) => AdminError::Conflict { field: "member".to_owned(), problem },
         ChangeError::Indeterminate(_) => {
             AdminError::Indeterminate("Run `gateway cluster status` before you try again.".to_owned())
         }

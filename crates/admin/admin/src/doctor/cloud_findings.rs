@@ -23,7 +23,10 @@ pub(crate) fn check_cloud_tokens(app: &App) -> Vec<KeyedFinding> {
     }
     let node = app.node.to_str().unwrap_or_default();
     let availability = Availability::new(app);
-    let finding = |(name, (auth, RenewalFailure { why, left }, pools)): (String, (Auth, _, Vec<&Pool>))| {
+    let finding = |(name, (auth, RenewalFailure { message: why, remaining_lifetime: left }, pools)): (
+        String,
+        (Auth, _, Vec<&Pool>),
+    )| {
         let models: BTreeSet<&str> = pools.iter().map(|pool| &*pool.label).collect();
         let models = models.into_iter().collect::<Vec<_>>().join(", ");
         let impact = availability.impact(&pools, None);

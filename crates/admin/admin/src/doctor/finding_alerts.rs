@@ -36,10 +36,10 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A finding and its alert state.
 struct TrackedFinding {
     finding: Finding,
-    first: Duration,
-    last: Duration,
-    is_told: bool,
-    is_told_as_critical: bool,
+    first_seen: Duration,
+    last_seen: Duration,
+    is_alerted: bool,
+    is_alerted_as_critical: bool,
 }
 
 /// The tracked findings, by kind and subject.
@@ -54,30 +54,30 @@ impl FindingTracker {
             let key = (finding.kind.clone(), finding.about.clone());
             let known = self.0.entry(key).or_insert_with(|| TrackedFinding {
                 finding: finding.clone(),
-                first: now,
-                last: now,
-                is_told: false,
-                is_told_as_critical: false,
+                first_seen: now,
+                last_seen: now,
+                is_alerted: false,
+                is_alerted_as_critical: false,
             });
             // The alert's ID includes the start time, which differs between nodes and between surveys.
             known.finding = Finding { since: std::mem::take(&mut known.finding.since), ..finding };
-            known.last = now;
+            known.last_seen = now;
         }
         let mut alerts = Vec::new();
-        for tracked in self.0.values_mut().filter(|tracked| tracked.last == now) {
+        for tracked in self.0.values_mut().filter(|tracked| tracked.last_seen == now) {
             let is_critical = tracked.finding.severity == "critical";
             // A warning that becomes critical is sent again, as when a model's fallback fails too.
-            let is_new = if is_critical { !tracked.is_told_as_critical } else { !tracked.is_told };
+            let is_new = if is_critical { !tracked.is_alerted_as_critical } else { !tracked.is_alerted };
             let delay = if is_critical { CRITICAL_DELAY } else { WARNING_DELAY };
-            if is_new && now - tracked.first >= delay {
-                tracked.is_told = true;
-                tracked.is_told_as_critical = is_critical;
+            if is_new && now - tracked.first_seen >= delay {
+                tracked.is_alerted = true;
+                tracked.is_alerted_as_critical = is_critical;
                 alerts.push((false, tracked.finding.clone()));
             }
         }
         self.0.retain(|_, tracked| {
-            let is_resolved = now - tracked.last >= RESOLVED_AFTER;
-            if is_resolved && tracked.is_told {
+            let is_resolved = now - tracked.last_seen >= RESOLVED_AFTER;
+            if is_resolved && tracked.is_alerted {
                 alerts.push((true, tracked.finding.clone()));
             }
             !is_resolved
@@ -112,7 +112,7 @@ async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter)
     let mut heartbeat_at = Duration::ZERO;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let is_leader = leader.group().leadership().borrow().is_leader && app.board.is_confirmed();
+        let is_leader = leader.group().leadership().borrow().is_leader && app.limit_status.is_confirmed();
         if is_leader && webhook.has_heartbeat_url() && clock::boot() >= heartbeat_at {
             heartbeat_at = clock::boot() + HEARTBEAT_INTERVAL;
             if let Err(cause) = webhook.send_heartbeat().await {
@@ -120,7 +120,7 @@ async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter)
             }
         }
         // A follower leaves alerting to the leader.
-        let should_alert = webhook.has_alert_url() && (is_leader || !app.board.is_confirmed());
+        let should_alert = webhook.has_alert_url() && (is_leader || !app.limit_status.is_confirmed());
         if !should_alert {
             waiting.clear();
             tracker = FindingTracker::default();

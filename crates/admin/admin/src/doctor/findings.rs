@@ -127,7 +127,7 @@ fn check_node(app: &App) -> Vec<KeyedFinding> {
     }
     let next = "Run `gateway cluster status` to list the unreachable nodes. Start any that are stopped. If they are \
         running, restore the network connection";
-    match app.board.health() {
+    match app.limit_status.health() {
         // A drained node still serves the requests that reach it.
         Health::NotReady(DRAINED_REASON) => {
             let summary = format!("{node} is not ready, because it is being drained");
@@ -186,13 +186,14 @@ fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
         };
         new_finding("nodes_far_apart", &pair, false, [summary, impact, next])
     };
-    app.board.nodes_too_far().into_iter().map(finding).collect()
+    app.limit_status.nodes_too_far().into_iter().map(finding).collect()
 }
 
 /// Reports duplicate clusters and nodes. Each duplicate admits the full amount of every limit again.
 fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
-    let is_reported = |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.began.elapsed() < INCIDENT_RETENTION;
-    let duplicates = app.doubles.all().into_iter().filter(|(kind, _)| is_reported(kind));
+    let is_reported =
+        |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.started_at.elapsed() < INCIDENT_RETENTION;
+    let duplicates = app.duplicates.all().into_iter().filter(|(kind, _)| is_reported(kind));
     let next = |kind: &str| match kind {
         DuplicateInstances::TWO_CLUSTERS => {
             "Stop one of the two clusters, or give it a separate database in `identity.database_url`"
@@ -265,7 +266,7 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
 fn check_incidents(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     let node = node_subject(app);
-    if let Some((length, _)) = app.board.last_stall().filter(|(_, ago)| *ago < INCIDENT_RETENTION) {
+    if let Some((length, _)) = app.limit_status.last_stall().filter(|(_, ago)| *ago < INCIDENT_RETENTION) {
         let summary = format!("{node} stalled for {} and has resumed", elapsed(length));
         let texts = [
             &*summary,
@@ -276,7 +277,7 @@ fn check_incidents(app: &App) -> Vec<KeyedFinding> {
         all.push(new_finding("stood_still", &node, false, texts.map(str::to_owned)));
     }
     let tokens = app.journal.written_off_tokens();
-    if tokens > 0 && app.began.elapsed() < INCIDENT_RETENTION {
+    if tokens > 0 && app.started_at.elapsed() < INCIDENT_RETENTION {
         let summary = format!(
             "{node} lost the end of its usage journal, so {} charged to quotas cannot be matched to requests",
             plural(tokens, "token")
@@ -288,7 +289,7 @@ fn check_incidents(app: &App) -> Vec<KeyedFinding> {
         ];
         all.push(new_finding("journal_lost", &node, false, texts.map(str::to_owned)));
     }
-    if app.board.ledgers_differ() {
+    if app.limit_status.ledgers_differ() {
         let texts = [
             "The nodes have conflicting copies of the cluster state, and no copy has a majority",
             "Each node may count usage against limits differently",
@@ -329,18 +330,18 @@ fn check_stores(app: &App) -> Vec<KeyedFinding> {
 fn check_requests(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     // Without a majority, requests wait for the cluster and not for a model's capacity. `check_node` reports that.
-    if app.board.is_confirmed() {
-        all.extend(app.board.queues().iter().find_map(|queue| check_queue(app, queue)));
+    if app.limit_status.is_confirmed() {
+        all.extend(app.limit_status.queues().iter().find_map(|queue| check_queue(app, queue)));
     }
-    let rejected = app.refused.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
+    let rejected = app.rejected_requests.groups_since(base::clock::wall_us().saturating_sub(RECENT_WINDOW_US));
     let mut by_limit: BTreeMap<Scope, u64> = BTreeMap::new();
     for (count, rejected) in &rejected {
-        if let Some(scope) = rejected.limit_of {
+        if let Some(scope) = rejected.limit_owner {
             *by_limit.entry(scope).or_default() += count;
         }
     }
     for (count, rejected) in rejected {
-        let count = rejected.limit_of.map_or(count, |scope| by_limit[&scope]);
+        let count = rejected.limit_owner.map_or(count, |scope| by_limit[&scope]);
         all.extend(check_rejections(count, &rejected));
     }
     all
@@ -349,7 +350,7 @@ fn check_requests(app: &App) -> Vec<KeyedFinding> {
 /// Reports a model that is at capacity, with the limit that was reached and the heaviest user.
 fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
     let Queue { pool: model, requests: waiting, longest } = queue;
-    let pool = app.board.pools().into_iter().find(|pool| *pool.pool == **model).unwrap_or_default();
+    let pool = app.limit_status.pools().into_iter().find(|pool| *pool.pool == **model).unwrap_or_default();
     let [tokens, requests, input_tokens, output_tokens] =
         pool.limits.rates().map(|limit| limit.map(|limit| limit.burst));
     let limits = [
@@ -389,7 +390,7 @@ fn check_queue(app: &App, queue: &Queue) -> Option<KeyedFinding> {
         ),
     };
     let summary = format!("Model \"{model}\" has {} in its queue: {cause}", plural(*waiting, "request"));
-    let holder = app.running.busiest().into_iter().find(|(of, ..)| of == model);
+    let holder = app.running_calls.busiest().into_iter().find(|(of, ..)| of == model);
     let of = holder.as_ref().map(|(_, id, _)| Scope { kind: ScopeKind::Key, id: *id });
     let impact = match &holder {
         Some((.., calls)) => {
@@ -424,7 +425,7 @@ fn limit_next_step(code: &str) -> &'static str {
 
 /// Reports a tenant that has reached a limit, or a client in a retry loop.
 fn check_rejections(count: u64, rejected: &RejectedRequest) -> Option<KeyedFinding> {
-    let RejectedRequest { reason, status, key, limit_of, client, .. } = rejected;
+    let RejectedRequest { reason, status, key, limit_owner: limit_of, client, .. } = rejected;
     if let Some(scope) = limit_of {
         let summary = format!("{{}} has reached {} ({reason})", limit_kind(reason));
         let impact = format!("{} rejected in the last minute", plural(count, "request"));

@@ -102,17 +102,16 @@ impl<'a> Availability<'a> {
 
     fn is_available(&self, target: &Target) -> bool {
         !self.is_open(&target.name)
-            && !target.faults.is_always_failing()
-            && !target.pace.is_out_of_credit(self.now)
+            && !target.failures.is_always_failing()
+            && !target.pacer.is_out_of_credit(self.now)
             && target.responsiveness.stall_duration(self.now).is_none()
-            && token_failure(target).is_none_or(|failure| failure.left.is_some())
+            && token_failure(target).is_none_or(|failure| failure.remaining_lifetime.is_some())
     }
 }
 
 /// Returns the failure of the last cloud token renewal, unless the target uses an API key instead.
 pub(crate) fn token_failure(target: &Target) -> Option<RenewalFailure> {
-    let has_key =
-        matches!(&target.place, TargetLocation::Http { credentials, .. } if credentials.active().credential.is_some());
+    let has_key = matches!(&target.address, TargetLocation::Http { credentials, .. } if credentials.active().credential.is_some());
     target.identity()?.failure().filter(|_| !has_key)
 }
 

@@ -42,8 +42,8 @@ impl Provider<'_> {
             return Some(self.circuit_open(app, &impact(&self.pools)));
         }
         // While the circuit breaker is closed, only the models whose own requests show the fault are affected.
-        if let Some((cause, pools)) =
-            self.affected_models(|target| target.faults.last_message().filter(|_| target.faults.is_always_failing()))
+        if let Some((cause, pools)) = self
+            .affected_models(|target| target.failures.last_message().filter(|_| target.failures.is_always_failing()))
         {
             return Some(self.failure_finding(&cause, pools[0], &impact(&pools)));
         }
@@ -81,7 +81,7 @@ impl Provider<'_> {
         } else {
             format!("Target \"{name}\" is unavailable after repeated failures (circuit breaker open)")
         };
-        let recorded = self.affected_models(|target| target.faults.last_message());
+        let recorded = self.affected_models(|target| target.failures.last_message());
         let is_hearsay = recorded.is_none();
         let [summary, next] = if let Some((cause, pools)) = recorded {
             [format!("{state}. Last error: {cause}"), self.failure_advice(&cause, pools[0])]

@@ -40,8 +40,8 @@ impl RejectionFilter {
 
 /// Returns this node's matching rejections, newest first.
 pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Rejection> {
-    let requests = app.refused.latest(filter.most, |request| filter.matches(request));
-    let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_of).collect();
+    let requests = app.rejected_requests.latest(filter.most, |request| filter.matches(request));
+    let scopes: BTreeSet<Scope> = requests.iter().filter_map(|request| request.limit_owner).collect();
     let names = app.identity.names(&scopes.into_iter().collect::<Vec<_>>()).await;
     let rejections = requests.iter().map(|request| Rejection {
         at: rfc3339(request.at_us),
@@ -49,7 +49,7 @@ pub(crate) async fn collect_local(app: &App, filter: &RejectionFilter) -> Vec<Re
         id: request.id.to_string(),
         key: request.key.as_ref().map(|(_, name)| name.to_string()),
         key_id: request.key.as_ref().map(|(id, _)| hex::encode(id)),
-        limit_of: request.limit_of.map(|scope| scope_argument(scope, names.get(&scope))),
+        limit_of: request.limit_owner.map(|scope| scope_argument(scope, names.get(&scope))),
         message: request.message.to_string(),
         model: request.model.as_deref().map(str::to_owned),
         node: None,

@@ -37,7 +37,7 @@ pub(crate) fn exhausted_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
         QuotaWindow::Total => return None,
     };
     let over_us = whole_us.saturating_sub(left_us);
-    let rest = quota.most.saturating_sub(quota.used);
+    let rest = quota.limit.saturating_sub(quota.used);
     if quota.used == 0 || rest == 0 || over_us < whole_us / 10 {
         return None;
     }
@@ -112,8 +112,8 @@ async fn forecast_overruns(app: &App, quotas: &QuotaLedger) -> Vec<String> {
             let day = quotas.calendar.date(now.saturating_add(*spent_us));
             // The name of a per-model budget is "TEAM for MODELS".
             match name.rsplit_once(" for ").filter(|_| scope.is_per_model()) {
-                Some((team, models)) => format!("{} (models: {models})", warning(team, quota.most, &day.to_string())),
-                None => warning(&name, quota.most, &day.to_string()),
+                Some((team, models)) => format!("{} (models: {models})", warning(team, quota.limit, &day.to_string())),
+                None => warning(&name, quota.limit, &day.to_string()),
             }
         },
     );
@@ -139,12 +139,12 @@ mod tests {
         let now = 1_796_947_200_000_000;
         let quota = |used: u64| QuotaUse {
             kind: QuotaWindow::Month.budget(),
-            most: 310,
+            limit: 310,
             soft: false,
             window: 0,
             used,
             pending: 0,
-            used_before: 0,
+            previous_used: 0,
             resets_in_us: Some(21 * DAY_US),
         };
         assert_eq!(exhausted_in_us(&quota(200), now), Some(5 * DAY_US + DAY_US / 2));

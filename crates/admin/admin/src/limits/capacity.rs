@@ -1,7 +1,7 @@
 //! The state of limits and of the cluster, as reported in response headers, metrics and the admin API.
 
 use crate::error::AdminError;
-use crate::limits::cluster_usage::{ClusterUsage, pool_use};
+use crate::limits::cluster_usage::{ClusterUsage, pool_usage};
 use crate::limits::declared_limits::SeedTable;
 use crate::limits::model_limits::sources;
 use crate::limits::pool_view::PoolChange;
@@ -52,7 +52,7 @@ pub struct Capacity {
     pub(crate) seeds: SeedTable,
     pub(crate) share_percent: u8,
     /// The combined usage of all nodes.
-    pub(crate) cluster_use: Arc<ClusterUsage>,
+    pub(crate) cluster_usage: Arc<ClusterUsage>,
 }
 
 impl Capacity {
@@ -63,7 +63,7 @@ impl Capacity {
         let seeds = SeedTable::default();
         seeds.put(pools);
         let cluster_use = Arc::new(ClusterUsage::new(shared.clone(), leader.clone()));
-        Self { shared, leader, node, keys, seeds, share_percent, cluster_use }
+        Self { shared, leader, node, keys, seeds, share_percent, cluster_usage: cluster_use }
     }
 
     /// Returns a handle to the ledger's state for API keys.
@@ -151,7 +151,7 @@ impl Capacity {
                 let limits = PoolChange::from_limits(&provider.limits, None);
                 PoolChange { burst_tokens: None, burst_requests: None, ..limits }.into()
             }),
-            provider_rests_ms: provider.rests_until.map(|until| until.0.saturating_sub(now.0).div_ceil(1_000)),
+            provider_rests_ms: provider.backoff_until.map(|until| until.0.saturating_sub(now.0).div_ceil(1_000)),
             sources: sources(&self.seeds, &pool.name, &pool.limits, mode, &set_by),
             set_by,
         }
@@ -175,8 +175,8 @@ impl Capacity {
 
     /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
     pub(crate) async fn list_local_pools(&self) -> Vec<ModelLimits> {
-        self.cluster_use.refresh().await;
-        let leases = self.cluster_use.total_leases();
+        self.cluster_usage.refresh().await;
+        let leases = self.cluster_usage.total_leases();
         let leased_for = |pool: &LedgerPool| leases.get(&pool.id).copied().unwrap_or_default();
         // The pool of a removed model is hidden once it has no limits and no running requests.
         let is_known = |pool: &&LedgerPool| {
@@ -254,8 +254,8 @@ impl Capacity {
                     self.propose(mode_op(&self.leader, &seed.name, mode, self.share_percent)).await?;
                 }
                 let pool = self.pool(&name).ok_or_else(|| AdminError::not_found("model limits", &name))?;
-                self.cluster_use.refresh().await;
-                let held = self.cluster_use.total_leases().get(&pool.id).copied();
+                self.cluster_usage.refresh().await;
+                let held = self.cluster_usage.total_leases().get(&pool.id).copied();
                 return Ok(self.pool_view(&pool, held.unwrap_or_default()));
             }
         }
@@ -311,13 +311,13 @@ impl LimitStatus for Capacity {
     }
 
     fn refresh(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.cluster_use.refresh())
+        Box::pin(self.cluster_usage.refresh())
     }
 
     fn pools(&self) -> Vec<PoolGauge> {
-        let leases = self.cluster_use.total_leases();
+        let leases = self.cluster_usage.total_leases();
         let gauge = |pool: LedgerPool| {
-            let used = pool_use(&pool, leases.get(&pool.id).copied().unwrap_or_default());
+            let used = pool_usage(&pool, leases.get(&pool.id).copied().unwrap_or_default());
             PoolGauge {
                 pool: pool.name.to_string(),
                 limits: pool.limits,
@@ -375,7 +375,7 @@ impl LimitStatus for Capacity {
     }
 
     fn health(&self) -> Health {
-        if self.leader.group().fatal().borrow().is_some() {
+        if self.leader.group().watch_fatal_error().borrow().is_some() {
             return Health::NotReady(LEFT_REASON);
         }
         if self.leader.with_state(|state| state.is_leaving(self.node)) {
@@ -385,12 +385,12 @@ impl LimitStatus for Capacity {
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
         let contact = self.leader.group().contact();
         let modes = match (contact, self.shared.degraded_modes()) {
-            (Contact::Alone, _) if has_lease => return Health::Ready,
+            (Contact::Isolated, _) if has_lease => return Health::Ready,
             (Contact::Removed, _) => return Health::NotReady(REMOVED_REASON),
             (Contact::Confirmed, None) => return Health::Ready,
             (_, Some(modes)) => modes,
             // These are the modes that would apply if a request arrived.
-            (Contact::Alone, None) => self.shared.modes_if_isolated(),
+            (Contact::Isolated, None) => self.shared.modes_if_isolated(),
         };
         for mode in [DegradedMode::FailOpen, DegradedMode::FairShare] {
             if modes.contains(&mode) {
@@ -405,7 +405,7 @@ impl LimitStatus for Capacity {
         let mut modes = match (self.leader.group().contact(), self.shared.degraded_modes()) {
             (_, Some(modes)) => modes,
             // Report the modes that would apply if a request arrived, so that an alert does not depend on traffic.
-            (Contact::Alone, None) if !has_lease => self.shared.modes_if_isolated(),
+            (Contact::Isolated, None) if !has_lease => self.shared.modes_if_isolated(),
             _ => return Vec::new(),
         };
         if modes.is_empty() || !self.shared.has_pools(self.seeds.all().keys().map(|name| &**name)) {

@@ -28,7 +28,7 @@ type LeasesByPool = BTreeMap<PoolId, HeldCapacity>;
 
 /// The usage of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PoolUse {
+pub(crate) struct PoolUsage {
     /// The usage of each rate limit, or `None` for a rate that is unlimited.
     pub rates: ByRate<Option<u64>>,
     /// The number of requests in flight.
@@ -41,14 +41,14 @@ pub(crate) struct ClusterUsage {
     shared: Arc<SharedAdmission>,
     leader: Leader,
     /// The capacity that the other nodes last reported.
-    others: Mutex<Arc<LeasesByPool>>,
+    peer_leases: Mutex<Arc<LeasesByPool>>,
     /// The time at which the other nodes were last queried. The lock is held during a query.
-    asked: tokio::sync::Mutex<Option<Duration>>,
+    last_query: tokio::sync::Mutex<Option<Duration>>,
 }
 
 impl ClusterUsage {
     pub(crate) fn new(shared: Arc<SharedAdmission>, leader: Leader) -> Self {
-        Self { shared, leader, others: Mutex::default(), asked: tokio::sync::Mutex::default() }
+        Self { shared, leader, peer_leases: Mutex::default(), last_query: tokio::sync::Mutex::default() }
     }
 
     /// Returns the capacity that this node holds.
@@ -59,14 +59,14 @@ impl ClusterUsage {
     /// Returns the total capacity that all nodes hold.
     pub(crate) fn total_leases(&self) -> LeasesByPool {
         let mut all = self.local_leases();
-        let others = self.others.lock().clone();
+        let others = self.peer_leases.lock().clone();
         add(&mut all, &others);
         all
     }
 
     /// Queries the other nodes, unless their last responses are still fresh.
     pub(crate) async fn refresh(&self) {
-        let mut last_query = self.asked.lock().await;
+        let mut last_query = self.last_query.lock().await;
         if last_query.is_some_and(|at| clock::boot() < at + CACHE_TTL) {
             return;
         }
@@ -76,7 +76,7 @@ impl ClusterUsage {
             let leases = rows.and_then(|rows| decode(&rows)).unwrap_or_else(|| self.estimate_leases(id));
             add(&mut all, &leases);
         }
-        *self.others.lock() = Arc::new(all);
+        *self.peer_leases.lock() = Arc::new(all);
         *last_query = Some(clock::boot());
     }
 
@@ -116,12 +116,12 @@ fn add(all: &mut LeasesByPool, more: &LeasesByPool) {
 }
 
 /// Computes a pool's usage, given the capacity that the nodes hold.
-pub(crate) fn pool_use(pool: &PoolView, leased: HeldCapacity) -> PoolUse {
+pub(crate) fn pool_usage(pool: &PoolView, leased: HeldCapacity) -> PoolUsage {
     let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
     let used = |kind: usize, bucket: BucketView| {
-        bucket.limit.burst.saturating_sub(bucket.level + leased.unspent[kind]) + leased.of_share[kind]
+        bucket.limit.burst.saturating_sub(bucket.level + leased.unspent[kind]) + leased.used_from_share[kind]
     };
-    PoolUse {
+    PoolUsage {
         rates: std::array::from_fn(|kind| buckets[kind].map(|bucket| used(kind, bucket))),
         in_flight: leased.in_use,
     }
@@ -133,7 +133,7 @@ pub(crate) fn pool_use(pool: &PoolView, leased: HeldCapacity) -> PoolUse {
 /// Later builds may write longer rows.
 fn encode(held: &LeasesByPool) -> Vec<Vec<u64>> {
     let row = |(id, held): (&PoolId, &HeldCapacity)| {
-        let numbers = [u64::from(id.0), held.in_use].into_iter().chain(held.unspent).chain(held.of_share);
+        let numbers = [u64::from(id.0), held.in_use].into_iter().chain(held.unspent).chain(held.used_from_share);
         numbers.collect()
     };
     held.iter().map(row).collect()
@@ -142,7 +142,10 @@ fn encode(held: &LeasesByPool) -> Vec<Vec<u64>> {
 fn decode(rows: &[Vec<u64>]) -> Option<LeasesByPool> {
     let row = |row: &Vec<u64>| {
         let &[id, in_use, a, b, c, d, e, f, g, h, ..] = &row[..] else { return None };
-        Some((PoolId(u32::try_from(id).ok()?), HeldCapacity { in_use, unspent: [a, b, c, d], of_share: [e, f, g, h] }))
+        Some((
+            PoolId(u32::try_from(id).ok()?),
+            HeldCapacity { in_use, unspent: [a, b, c, d], used_from_share: [e, f, g, h] },
+        ))
     };
     rows.iter().map(row).collect()
 }
@@ -153,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_nodes_held_capacity_round_trips() {
-        let held = HeldCapacity { in_use: 3, unspent: [1, 2, 3, 4], of_share: [5, 6, 7, 8] };
+        let held = HeldCapacity { in_use: 3, unspent: [1, 2, 3, 4], used_from_share: [5, 6, 7, 8] };
         let all =
             LeasesByPool::from([(PoolId(7), held), (PoolId(9), HeldCapacity { in_use: 1, ..HeldCapacity::default() })]);
         assert_eq!(decode(&encode(&all)), Some(all));

@@ -64,8 +64,8 @@ impl QuotaLedger {
             let quota = quotas.iter().find(|quota| quota.kind == QuotaWindow::Day.tokens())?;
             let left = self
                 .calendar
-                .time_until_reset(quota.next, now)
-                .filter(|_| quota.next != Retry::NextDay || quota.window == today)?;
+                .time_until_reset(quota.resets_at, now)
+                .filter(|_| quota.resets_at != Retry::NextDay || quota.window == today)?;
             let resets_at = now.saturating_add(u64::try_from(left.as_micros()).unwrap_or(0));
             Some(DailyUsage { key: scope.id, used: quota.used, resets_at })
         });

@@ -14,9 +14,9 @@ pub(crate) struct SeedTable(Arc<RwLock<SeedState>>);
 struct SeedState {
     seeds: Seeds,
     /// The models that were once added, used to recognize those that are no longer served.
-    gone: BTreeSet<String>,
+    once_added: BTreeSet<String>,
     /// The pools that added models declare. All other pools are declared by the file.
-    cluster: BTreeMap<String, ClusterEntry>,
+    cluster_entries: BTreeMap<String, ClusterEntry>,
 }
 
 /// The declaration of a pool by an added model.
@@ -50,12 +50,12 @@ impl SeedTable {
 
     /// Replaces the pools that added models declare.
     pub(crate) fn put_cluster_entries(&self, entries: BTreeMap<String, ClusterEntry>) {
-        self.0.write().cluster = entries;
+        self.0.write().cluster_entries = entries;
     }
 
     /// Returns the declaration of a pool by an added model.
     pub(crate) fn cluster_entry(&self, name: &str) -> Option<ClusterEntry> {
-        self.0.read().cluster.get(name).cloned()
+        self.0.read().cluster_entries.get(name).cloned()
     }
 
     /// Returns the declaration of a pool by this node's file.
@@ -65,12 +65,12 @@ impl SeedTable {
 
     /// Records the models that were added at some point, whether or not they are still served.
     pub(crate) fn record_added_models(&self, models: BTreeSet<String>) {
-        self.0.write().gone = models;
+        self.0.write().once_added = models;
     }
 
     /// Returns whether a pool is left over from a removed model.
     pub(crate) fn is_orphaned(&self, name: &str) -> bool {
         let now = self.0.read();
-        !now.seeds.contains_key(name) && now.gone.contains(name.split_once('@').map_or(name, |(model, _)| model))
+        !now.seeds.contains_key(name) && now.once_added.contains(name.split_once('@').map_or(name, |(model, _)| model))
     }
 }

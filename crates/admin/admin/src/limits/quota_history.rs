@@ -60,7 +60,7 @@ pub(crate) async fn totals_between(
         usage_report(database, by, only, Period { from, to }, calendar)
     };
     let rows = match read_totals(1).await {
-        Err(SummaryError::OnlySum) => read_totals(QUARTER_HOUR_US).await,
+        Err(SummaryError::RecordsDeleted) => read_totals(QUARTER_HOUR_US).await,
         rows => rows,
     };
     let rows = rows.map(|rows| rows.into_iter().filter(|row| row.sum.has_usage()).collect());

@@ -14,7 +14,7 @@ pub(crate) struct QuotaUse {
     /// The kind of quota.
     pub kind: QuotaKind,
     /// The amount that the quota allows.
-    pub most: u64,
+    pub limit: u64,
     /// Whether exceeding the quota only raises a warning.
     pub soft: bool,
     /// The number of the current window, in hours, days, weeks or months since January 1970.
@@ -24,7 +24,7 @@ pub(crate) struct QuotaUse {
     /// The amount reserved by running requests.
     pub pending: u64,
     /// The amount used in the previous window.
-    pub used_before: u64,
+    pub previous_used: u64,
     /// The time until the next window starts, or `None` if the quota never resets.
     pub resets_in_us: Option<u64>,
 }
@@ -33,7 +33,7 @@ impl QuotaUse {
     /// Returns whether at least `percent` percent of the quota is used or reserved.
     pub(crate) fn is_near_limit(&self, percent: u64) -> bool {
         let committed = u128::from(self.used) + u128::from(self.pending);
-        self.most > 0 && committed * 100 >= u128::from(self.most) * u128::from(percent)
+        self.limit > 0 && committed * 100 >= u128::from(self.limit) * u128::from(percent)
     }
 }
 
@@ -52,13 +52,13 @@ impl QuotaLedger {
     fn usage_view(&self, quota: &QuotaView) -> QuotaUse {
         QuotaUse {
             kind: quota.kind,
-            most: quota.limit.most,
+            limit: quota.limit.most,
             soft: quota.limit.soft,
             window: quota.window,
             used: quota.used,
             pending: quota.pending,
-            used_before: quota.used_before,
-            resets_in_us: self.resets_in_us(quota.next),
+            previous_used: quota.previous_used,
+            resets_in_us: self.resets_in_us(quota.resets_at),
         }
     }
 
@@ -107,12 +107,12 @@ impl QuotaLedger {
         let window = limits.windows(self.windows()).get(kind);
         QuotaUse {
             kind,
-            most: 0,
+            limit: 0,
             soft: false,
             window,
             used: 0,
             pending: 0,
-            used_before: 0,
+            previous_used: 0,
             resets_in_us: self.resets_in_us(Retry::at_window_reset(limits.clock, kind, window)),
         }
     }

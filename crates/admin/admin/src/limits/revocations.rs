@@ -25,12 +25,12 @@ pub struct KeyLedger {
     leader: Leader,
     /// The credentials that this node has confirmed as revoked but may not have applied yet. A member that was just
     /// removed from the cluster never applies them.
-    ahead: Arc<Mutex<Vec<Credential>>>,
+    unapplied_revocations: Arc<Mutex<Vec<Credential>>>,
 }
 
 impl KeyLedger {
     pub(crate) fn new(leader: Leader) -> Self {
-        Self { leader, ahead: Arc::default() }
+        Self { leader, unapplied_revocations: Arc::default() }
     }
 
     /// Permanently revokes credentials on every node. `expires_wall_us` is the key's own expiry time.
@@ -61,7 +61,7 @@ impl KeyLedger {
                 AdminError::Indeterminate("Repeat the command to make sure that access is revoked.".to_owned())
             }
         })?;
-        let mut ahead = self.ahead.lock();
+        let mut ahead = self.unapplied_revocations.lock();
         ahead.retain(|credential| !self.has_applied(credential));
         ahead.extend(credentials);
         Ok(())
@@ -104,9 +104,9 @@ impl KeyLedger {
     }
 
     async fn drain_outbox(&self, identity: &Identity) -> Result<(), String> {
-        for OutboxRow { id, what } in identity.outbox().await.map_err(|error| error.to_string())? {
+        for OutboxRow { id, change: what } in identity.outbox().await.map_err(|error| error.to_string())? {
             let op = match what {
-                LedgerChange::Ended(hash) => {
+                LedgerChange::SecretRevoked(hash) => {
                     Some(Op::Revoke { credential: Credential::Hash(hash.0), until_day: u64::MAX })
                 }
                 LedgerChange::Limits(scope) => {
@@ -136,7 +136,7 @@ impl LedgerView for KeyLedger {
         };
         self.leader
             .with_state(|state| state.is_revoked(hash) || scopes.iter().any(|scope| state.is_scope_revoked(*scope)))
-            || self.ahead.lock().iter().any(is_ahead)
+            || self.unapplied_revocations.lock().iter().any(is_ahead)
     }
 
     fn supports_sign_in(&self) -> bool {

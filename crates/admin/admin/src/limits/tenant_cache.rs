@@ -22,19 +22,19 @@ pub(crate) struct Tenant {
 }
 
 /// A cache of the tenants that have been read.
-pub(crate) struct Tenants {
+pub(crate) struct TenantCache {
     identity: Identity,
-    known: HashMap<Scope, Option<Arc<Tenant>>>,
+    cache: HashMap<Scope, Option<Arc<Tenant>>>,
 }
 
-impl Tenants {
+impl TenantCache {
     pub(crate) fn new(identity: &Identity) -> Self {
-        Self { identity: identity.clone(), known: HashMap::new() }
+        Self { identity: identity.clone(), cache: HashMap::new() }
     }
 
     /// Returns a tenant, or `None` if it no longer exists.
     pub(crate) async fn get(&mut self, scope: Scope) -> Result<Option<Arc<Tenant>>, AdminError> {
-        if let Some(known) = self.known.get(&scope) {
+        if let Some(known) = self.cache.get(&scope) {
             return Ok(known.clone());
         }
         let found = match scope.kind {
@@ -47,7 +47,7 @@ impl Tenants {
                     key.version,
                     key.model_quotas,
                     key.profile,
-                    Some(KeyPriority { own: key_priority, ceiling, tier }),
+                    Some(KeyPriority { default: key_priority, ceiling, tier }),
                 )
             }),
             kind => {
@@ -63,7 +63,7 @@ impl Tenants {
             Err(StoreError::NotFound(_)) => None,
             Err(error) => return Err(error.into()),
         };
-        self.known.insert(scope, tenant.clone());
+        self.cache.insert(scope, tenant.clone());
         Ok(tenant)
     }
 }

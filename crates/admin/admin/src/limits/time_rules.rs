@@ -119,7 +119,7 @@ impl TimeRules {
                     }
                 });
             }
-            self.0.app.timed_priorities.set(rules);
+            self.0.app.scheduled_priorities.set(rules);
             let hours = rules.rules().iter().filter_map(|rule| Some((rule.name.clone(), parse_hours(&rule.text)?)));
             hours.collect()
         })

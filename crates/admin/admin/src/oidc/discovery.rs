@@ -41,9 +41,9 @@ struct DiscoveryInner {
     /// The expected `iss` claim, or `None` if the discovery document specifies it.
     issuer: Option<String>,
     token_file: String,
-    known: Mutex<CachedDocuments>,
+    cached: Mutex<CachedDocuments>,
     /// The lock that lets one task fetch the documents while the others wait for the result.
-    asking: tokio::sync::Mutex<()>,
+    fetch_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Default)]
@@ -51,8 +51,8 @@ struct CachedDocuments {
     discovery: Arc<Value>,
     keys: Arc<Vec<Value>>,
     /// The time of the last fetch attempt. `last_success_us` is the time of the last successful fetch.
-    asked_us: Option<u64>,
-    answered_us: Option<u64>,
+    last_attempt_us: Option<u64>,
+    last_success_us: Option<u64>,
 }
 
 impl CachedDocuments {
@@ -64,7 +64,7 @@ impl CachedDocuments {
     }
 
     fn can_fetch(&self) -> bool {
-        self.asked_us.is_none_or(|at| boot_us() >= at + REFETCH_INTERVAL_US)
+        self.last_attempt_us.is_none_or(|at| boot_us() >= at + REFETCH_INTERVAL_US)
     }
 }
 
@@ -89,8 +89,8 @@ impl DiscoveryCache {
             address: if is_cluster { KUBERNETES_URL.to_owned() } else { config.issuer.clone() },
             issuer: (!is_cluster).then(|| config.issuer.clone()),
             token_file: or(&config.token_file, KUBERNETES_TOKEN_PATH),
-            known: Mutex::default(),
-            asking: tokio::sync::Mutex::default(),
+            cached: Mutex::default(),
+            fetch_lock: tokio::sync::Mutex::default(),
         })))
     }
 
@@ -100,7 +100,7 @@ impl DiscoveryCache {
     }
 
     fn snapshot(&self) -> CachedDocuments {
-        self.0.known.lock().clone()
+        self.0.cached.lock().clone()
     }
 
     /// Returns the keys that might have signed a token. Returns `Err(None)` if the token is from another issuer.
@@ -111,11 +111,11 @@ impl DiscoveryCache {
         let mut known = self.snapshot();
         if !known.has_key(token) {
             known = self.refresh_if(|known| !known.has_key(token)).await;
-        } else if known.answered_us.is_none_or(|at| boot_us() >= at + CACHE_TTL_US) && known.can_fetch() {
+        } else if known.last_success_us.is_none_or(|at| boot_us() >= at + CACHE_TTL_US) && known.can_fetch() {
             let documents = self.clone();
             tokio::spawn(async move { documents.refresh_if(CachedDocuments::can_fetch).await });
         }
-        if known.answered_us.is_none() {
+        if known.last_success_us.is_none() {
             return Err(Some(LookupError::StoresDown));
         }
         // A Kubernetes cluster specifies its issuer name in its discovery document.
@@ -128,36 +128,40 @@ impl DiscoveryCache {
     /// Returns the discovery document, which contains the authorization and token endpoints.
     pub(super) async fn discovery(&self) -> Result<Arc<Value>, String> {
         let mut known = self.snapshot();
-        if known.answered_us.is_none() {
+        if known.last_success_us.is_none() {
             // The fetch continues if the caller stops waiting, so that a slow issuer's document is cached for the next
             // visit.
             let documents = self.clone();
-            let fetch = tokio::spawn(async move { documents.refresh_if(|known| known.answered_us.is_none()).await });
+            let fetch =
+                tokio::spawn(async move { documents.refresh_if(|known| known.last_success_us.is_none()).await });
             known = fetch.await.unwrap_or(known);
         }
-        known.answered_us.map(|_| known.discovery).ok_or_else(|| "the identity provider is not responding".to_owned())
+        known
+            .last_success_us
+            .map(|_| known.discovery)
+            .ok_or_else(|| "the identity provider is not responding".to_owned())
     }
 
     /// Fetches the documents if that is still needed after acquiring the lock, and returns the cached state.
     async fn refresh_if(&self, is_needed: impl Fn(&CachedDocuments) -> bool) -> CachedDocuments {
-        let _turn = self.0.asking.lock().await;
+        let _turn = self.0.fetch_lock.lock().await;
         let mut known = self.snapshot();
         if !is_needed(&known) || !known.can_fetch() {
             return known;
         }
         let read = self.0.read().await;
         // Measure from the end of the fetch, so that tasks that waited for a hanging fetch do not each try again.
-        known.asked_us = Some(boot_us());
+        known.last_attempt_us = Some(boot_us());
         match read {
             Ok((discovery, keys)) => {
                 (known.discovery, known.keys) = (Arc::new(discovery), Arc::new(keys));
-                known.answered_us = Some(boot_us());
+                known.last_success_us = Some(boot_us());
             }
             Err(why) => {
                 tracing::warn!(issuer = self.0.address, why, "failed to fetch the signing keys of a token issuer")
             }
         }
-        *self.0.known.lock() = known.clone();
+        *self.0.cached.lock() = known.clone();
         known
     }
 }

@@ -20,9 +20,9 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub struct SignedInUser {
     /// The user's identity.
-    pub vouched: FederatedIdentity,
+    pub identity: FederatedIdentity,
     /// The time at which the sign-in expires.
-    pub ends_at: u64,
+    pub expires_at: u64,
     /// The time for which the user's keys keep working without another sign-in.
     pub key_expiry: KeyExpiry,
 }
@@ -32,14 +32,14 @@ pub struct SignedInUser {
 pub enum SignInError {
     /// The issuer does not exist or is not configured for sign-in.
     #[error("SSO is not configured for issuer \"{0}\"")]
-    Unknown(String),
+    UnknownIssuer(String),
     /// The issuer did not respond or rejected the sign-in.
-    #[error("{issuer}: {why}")]
-    Refused {
+    #[error("{issuer}: {reason}")]
+    Rejected {
         /// The issuer's name in the configuration.
         issuer: String,
         /// The error message.
-        why: String,
+        reason: String,
     },
 }
 
@@ -83,15 +83,15 @@ impl Issuers {
         nonce: &str,
     ) -> Result<SignedInUser, SignInError> {
         let issuer = self.0.iter().find(|issuer| issuer.name == name && !issuer.config.client_id.is_empty());
-        let issuer = issuer.ok_or_else(|| SignInError::Unknown(name.to_owned()))?;
+        let issuer = issuer.ok_or_else(|| SignInError::UnknownIssuer(name.to_owned()))?;
         let claims = issuer.claims(code, verifier, redirect_uri, nonce).await;
-        let reject = |reason: String| SignInError::Refused { issuer: name.to_owned(), why: reason };
+        let reject = |reason: String| SignInError::Rejected { issuer: name.to_owned(), reason };
         let claims = claims.map_err(reject)?;
         let identity = claims::to_identity(&issuer.name, &issuer.config, &claims);
         let identity = identity.map_err(|reason| reject(reason.to_owned()))?;
         Ok(SignedInUser {
-            vouched: self.complete(FederatedIdentity { is_interactive: true, ..identity }),
-            ends_at: cluster_wall_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
+            identity: self.complete(FederatedIdentity { is_interactive: true, ..identity }),
+            expires_at: cluster_wall_us().saturating_add(issuer.config.sign_in_hours.saturating_mul(HOUR_US)),
             key_expiry: KeyExpiry(issuer.config.away_days),
         })
     }

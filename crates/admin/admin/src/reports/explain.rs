@@ -30,20 +30,20 @@ const READ_MAX: u64 = 300_000;
 #[derive(Clone, Debug)]
 pub(crate) struct RequestHistory {
     /// The request's attempts, in order. There is always at least one.
-    pub(crate) tries: Vec<(Head, Entry)>,
+    pub(crate) attempts: Vec<(Head, Entry)>,
     /// The number of rejections that share a record with this request's rejection.
-    pub(crate) equal: u64,
+    pub(crate) identical_rejections: u64,
     /// Whether the request arrived in a flood, so that its own ID was not recorded. The history then describes the
     /// first of the requests that were counted together with it.
-    pub(crate) is_of_flood: bool,
+    pub(crate) is_in_flood: bool,
 }
 
 /// Statistics about a key's requests around a given time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NearbyStats {
-    pub(crate) within_us: u64,
+    pub(crate) window_us: u64,
     pub(crate) requests: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     pub(crate) waited: u64,
 }
 
@@ -52,9 +52,9 @@ impl RequestHistory {
         let last = entries.last()?;
         let attempts = entries.iter().map(|entry| (slot.heads[entry.head].clone(), *entry)).collect();
         Some(Self {
-            tries: attempts,
-            equal: slot.heads[last.head].refusal.as_ref().map_or(0, |_| slot.count_similar(last)),
-            is_of_flood: false,
+            attempts,
+            identical_rejections: slot.heads[last.head].rejection.as_ref().map_or(0, |_| slot.count_similar(last)),
+            is_in_flood: false,
         })
     }
 
@@ -88,14 +88,14 @@ impl RequestHistory {
     /// Returns the flood that the request's process was counting when the request arrived, if there was exactly one.
     fn from_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
-            let AttemptEnd::Refused(rejection) = entry.facts.end else { return false };
+            let AttemptEnd::Rejected(rejection) = entry.details.end else { return false };
             let arrived_us = Entry { request: id, ..**entry }.arrival_us();
             let is_within =
-                (entry.arrival_us()..=entry.arrival_us() + rejection.more_within_us + 1_000).contains(&arrived_us);
-            rejection.more > 0 && entry.request[6..12] == id[6..12] && is_within
+                (entry.arrival_us()..=entry.arrival_us() + rejection.repeats_within_us + 1_000).contains(&arrived_us);
+            rejection.repeats > 0 && entry.request[6..12] == id[6..12] && is_within
         });
         let only = floods.next().filter(|first| floods.all(|other| other.head == first.head))?;
-        Self::from_entries(slot, &[*only]).map(|history| Self { is_of_flood: true, ..history })
+        Self::from_entries(slot, &[*only]).map(|history| Self { is_in_flood: true, ..history })
     }
 
     /// Finds the caller's request around `at_us` that most needs an explanation. In order of preference, this is the
@@ -108,13 +108,13 @@ impl RequestHistory {
         for within_us in SEARCH_WINDOWS_US {
             let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
             let mut records = DecisionReader::open(identity, time.clone()).await?;
-            let mut nearby = NearbyStats { within_us, ..NearbyStats::default() };
+            let mut nearby = NearbyStats { window_us: within_us, ..NearbyStats::default() };
             records.retain_nearest(at_us, READ_MAX);
             let mut best: Option<(_, Self)> = None;
             while let Some(slots) = records.next().await? {
                 for slot in &slots {
                     let caller_requests = slot.requests().filter(|attempts| {
-                        is_caller(slot.heads[attempts[0].head].who) && time.contains(&attempts[0].arrival_us())
+                        is_caller(slot.heads[attempts[0].head].caller) && time.contains(&attempts[0].arrival_us())
                     });
                     let ranked = caller_requests
                         .filter_map(|attempts| Some((nearby.count(attempts, at_us)?, attempts)))
@@ -135,18 +135,18 @@ impl RequestHistory {
 
     /// Returns the request's last attempt.
     pub(crate) fn last(&self) -> &(Head, Entry) {
-        &self.tries[self.tries.len() - 1]
+        &self.attempts[self.attempts.len() - 1]
     }
 
     /// Returns the attempt that hit a limit: the rejected attempt, or else the attempt that waited longest.
     pub(crate) fn limited_attempt(&self) -> Option<&(Head, Entry)> {
-        let limited = self.tries.iter().filter(|(head, _)| head.limit.is_some());
-        limited.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
+        let limited = self.attempts.iter().filter(|(head, _)| head.limit.is_some());
+        limited.max_by_key(|(head, entry)| (head.rejection.is_some(), entry.details.wait.us))
     }
 
     /// Returns the total time that the request waited for capacity.
     pub(crate) fn wait_us(&self) -> u64 {
-        self.tries.iter().map(|(_, entry)| entry.facts.queued_us()).sum()
+        self.attempts.iter().map(|(_, entry)| entry.details.queued_us()).sum()
     }
 }
 
@@ -154,10 +154,10 @@ impl NearbyStats {
     /// Counts a request and returns its rank. A higher rank means that the request is more in need of an explanation.
     fn count(&mut self, attempts: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
         let last = attempts.last()?;
-        let wait_us = attempts.iter().map(|entry| entry.facts.queued_us()).sum::<u64>();
-        let is_rejected = matches!(last.facts.end, AttemptEnd::Refused(_));
-        self.requests += last.facts.count();
-        self.refused += if is_rejected { last.facts.count() } else { 0 };
+        let wait_us = attempts.iter().map(|entry| entry.details.queued_us()).sum::<u64>();
+        let is_rejected = matches!(last.details.end, AttemptEnd::Rejected(_));
+        self.requests += last.details.count();
+        self.rejected += if is_rejected { last.details.count() } else { 0 };
         self.waited += u64::from(wait_us > 0);
         Some((is_rejected, if is_rejected { 0 } else { wait_us }, u64::MAX - last.arrival_us().abs_diff(at_us)))
     }

@@ -54,9 +54,9 @@ const USAGE_WORDS: [&str; 37] = [
 /// The billed and recorded totals of some invoice lines and requests.
 struct Totals {
     billed_nano_usd: i64,
-    booked_nano_usd: i64,
+    recorded_nano_usd: i64,
     billed_tokens: Option<u64>,
-    booked_tokens: u64,
+    recorded_tokens: u64,
 }
 
 /// Extracts the normalized model name and the service tier from a name. For example, `Claude Opus 4.6` and
@@ -97,7 +97,12 @@ pub(crate) fn compare(day: &str, lines: &[InvoiceLine], calls: &[ProviderDay]) -
         } else {
             ServiceClass::ALL.iter().flat_map(|class| explain_tier(class.name(), is_split, &lines, &calls)).collect()
         };
-        let Totals { billed_nano_usd, booked_nano_usd, billed_tokens, booked_tokens } = totals;
+        let Totals {
+            billed_nano_usd,
+            recorded_nano_usd: booked_nano_usd,
+            billed_tokens,
+            recorded_tokens: booked_tokens,
+        } = totals;
         InvoiceComparison {
             day: day.to_owned(),
             model: named.map_or("all models", |name| name.split(',').next().unwrap_or(name)).to_owned(),
@@ -116,14 +121,14 @@ fn compute_totals(lines: &[&InvoiceLine], calls: &[&ProviderDay]) -> Totals {
     Totals {
         billed_nano_usd: lines.iter().filter_map(|line| line.cost_nano_usd).fold(0, i64::saturating_add),
         billed_tokens: lines.iter().filter_map(|line| line.tokens).reduce(u64::saturating_add),
-        booked_nano_usd: calls.iter().map(|call| call.cost_nano_usd).sum(),
-        booked_tokens: calls.iter().map(|call| call.tokens).sum(),
+        recorded_nano_usd: calls.iter().map(|call| call.cost_nano_usd).sum(),
+        recorded_tokens: calls.iter().map(|call| call.tokens).sum(),
     }
 }
 
 fn is_within_tolerance(sums: &Totals, lines: &[&InvoiceLine]) -> bool {
     let rounded = lines.iter().map(|line| line.rounded).fold(1, u64::saturating_add);
-    sums.billed_nano_usd.abs_diff(sums.booked_nano_usd) <= HALF_CENT.saturating_mul(rounded)
+    sums.billed_nano_usd.abs_diff(sums.recorded_nano_usd) <= HALF_CENT.saturating_mul(rounded)
 }
 
 /// Explains why the totals differ for one service tier of a model.
@@ -142,11 +147,11 @@ fn explain_tier(
         .collect();
     let tier_totals = compute_totals(&lines, &calls);
     let all = compute_totals(all_lines, all_calls);
-    if tier_totals.billed_nano_usd == tier_totals.booked_nano_usd {
+    if tier_totals.billed_nano_usd == tier_totals.recorded_nano_usd {
         return Vec::new();
     }
     let billed = signed_money(tier_totals.billed_nano_usd);
-    let has_all_tokens = all.billed_tokens == Some(all.booked_tokens);
+    let has_all_tokens = all.billed_tokens == Some(all.recorded_tokens);
     let mut reasons = Vec::new();
     let mut add_reason = |kind: &'static str, explanation: String| {
         reasons.push(InvoiceDifferenceReason { kind: kind.to_owned(), what: explanation })
@@ -166,13 +171,13 @@ fn explain_tier(
                  bypassed the gateway, or the responses did not report the tier)"
             ),
         );
-    } else if has_all_tokens && tier_totals.billed_tokens != Some(tier_totals.booked_tokens) {
+    } else if has_all_tokens && tier_totals.billed_tokens != Some(tier_totals.recorded_tokens) {
         add_reason(
             "class",
             format!(
                 "{} tokens were billed at the {class} service tier, but the gateway recorded {}",
                 format::count(tier_totals.billed_tokens.unwrap_or(0)),
-                format::count(tier_totals.booked_tokens)
+                format::count(tier_totals.recorded_tokens)
             ),
         );
     } else {
@@ -191,7 +196,7 @@ fn explain_cost(
     let is_standard = class == "standard";
     let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
     let unpriced = count(|call| call.is_unpriced);
-    let interrupted = count(|call| call.is_broken);
+    let interrupted = count(|call| call.is_incomplete);
     let price_reason = if is_standard { "price" } else { "class" };
     if unpriced > 0 {
         add_reason(
@@ -213,7 +218,7 @@ fn explain_cost(
                     format!("the cost of {} is an estimate", plural(interrupted, "interrupted response")),
                 );
             }
-            let possible_cause = if totals.billed_nano_usd > totals.booked_nano_usd {
+            let possible_cause = if totals.billed_nano_usd > totals.recorded_nano_usd {
                 "the provider's price is higher, or some requests bypassed the gateway"
             } else {
                 "the provider's price is lower, or some requests were billed to another account"
@@ -234,9 +239,9 @@ fn explain_by_tokens(
     calls: &[&ProviderDay],
     add_reason: &mut impl FnMut(&'static str, String),
 ) {
-    let interrupted: u64 = calls.iter().filter(|call| call.is_broken).map(|call| call.calls).sum();
-    let usual = totals.booked_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
-    let difference = tokens.abs_diff(totals.booked_tokens);
+    let interrupted: u64 = calls.iter().filter(|call| call.is_incomplete).map(|call| call.calls).sum();
+    let usual = totals.recorded_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
+    let difference = tokens.abs_diff(totals.recorded_tokens);
     // The estimate for an interrupted response is rarely off by more than a few complete responses.
     if difference > 0 && difference <= interrupted.saturating_mul(usual).saturating_mul(4) {
         add_reason(
@@ -247,7 +252,7 @@ fn explain_by_tokens(
                 plural(interrupted, "interrupted response")
             ),
         );
-    } else if tokens > totals.booked_tokens {
+    } else if tokens > totals.recorded_tokens {
         add_reason(
             "outside",
             format!("the invoice has {} more than the gateway recorded", plural(difference, "token")),
@@ -266,7 +271,7 @@ fn explain_by_tokens(
         i64::try_from(i128::from(cost) * 1_000_000 / i128::from(tokens.max(1))).unwrap_or(i64::MAX)
     };
     let billed_price = per_million(totals.billed_nano_usd, tokens);
-    let recorded_price = per_million(totals.booked_nano_usd, totals.booked_tokens);
+    let recorded_price = per_million(totals.recorded_nano_usd, totals.recorded_tokens);
     // Different token totals may have a different mix of input and output tokens, so report a price difference only if
     // the totals are nearly equal.
     let is_price = difference == 0
@@ -323,7 +328,7 @@ mod tests {
             cost_nano_usd: 10 * USD,
             ..ProviderDay::default()
         };
-        let interrupted = ProviderDay { is_broken: true, calls: 2, tokens: 0, cost_nano_usd: 0, ..ours.clone() };
+        let interrupted = ProviderDay { is_incomplete: true, calls: 2, tokens: 0, cost_nano_usd: 0, ..ours.clone() };
         let unpriced = ProviderDay { is_unpriced: true, cost_nano_usd: 0, ..ours.clone() };
         for (lines, calls, expected) in [
             (vec![line("m, input", 4 * USD, None), line("m, output", 6 * USD + 9_000_000, None)], vec![&ours], &[][..]),

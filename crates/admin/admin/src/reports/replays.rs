@@ -9,7 +9,7 @@ pub(crate) use scenario::{CurrentLimits, Scenario};
 
 use crate::error::AdminError;
 use crate::limits::quotas::QuotaLedger;
-use crate::limits::tenant_cache::Tenants;
+use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use engine::App;
 use ledger::model::{Scope, ScopeKind};
@@ -39,7 +39,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Replays {
     app: Arc<App>,
     quotas: QuotaLedger,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// The result of a replay.
@@ -59,13 +59,13 @@ struct ReplayWorker<'a> {
     scenario: &'a Scenario,
     /// The tenants whose earlier usage has been passed to this replay.
     seen: HashSet<Scope>,
-    work: mpsc::Sender<(Vec<StreamLimits>, Arc<Batch>)>,
-    end: oneshot::Receiver<ReplayResult>,
+    batch_sender: mpsc::Sender<(Vec<StreamLimits>, Arc<Batch>)>,
+    result_receiver: oneshot::Receiver<ReplayResult>,
 }
 
 impl Replays {
     pub(crate) fn new(app: Arc<App>, quotas: QuotaLedger) -> Self {
-        Self { app, quotas, turns: Arc::new(Semaphore::new(RUNNING_MAX)) }
+        Self { app, quotas, permits: Arc::new(Semaphore::new(RUNNING_MAX)) }
     }
 
     /// Returns the limits that are currently in effect.
@@ -84,7 +84,7 @@ impl Replays {
             problem: "Too many previews are running. Try again in 60 s.".to_owned(),
             retry_after_s: 60,
         };
-        let _turn = tokio::time::timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
+        let _turn = tokio::time::timeout(WAIT_MAX, self.permits.acquire()).await.map_err(|_| busy())?;
         let mut records =
             DecisionReader::open(&self.app.identity, time.start.saturating_sub(WARM_UP_US)..time.end).await?;
         records.retain_nearest(time.end, entries_max);
@@ -93,7 +93,7 @@ impl Replays {
         let step_us = if records.entries() > EXACT_ENTRIES_MAX { STEP_US } else { 0 };
         let workers = scenarios.iter().map(|scenario| ReplayWorker::start(current, scenario, start_us, step_us));
         let mut workers = workers.collect::<Result<Vec<_>, _>>()?;
-        let mut tenants = Tenants::new(&self.app.identity);
+        let mut tenants = TenantCache::new(&self.app.identity);
         let mut used = PriorUsageCache::new(&self.app.identity, &self.quotas, time.start);
         let mut arrivals = Arrivals::new(time.clone());
         let mut known = 0;
@@ -109,7 +109,7 @@ impl Replays {
                 for stream in new {
                     new_limits.push(worker.stream_limits(current, stream, &mut tenants, &mut used).await?);
                 }
-                worker.work.send((new_limits, batch.clone())).await.map_err(replay_error)?;
+                worker.batch_sender.send((new_limits, batch.clone())).await.map_err(replay_error)?;
             }
             (known, arrivals) = (known + new.len(), read);
             if is_last {
@@ -117,7 +117,7 @@ impl Replays {
             }
         }
         let mut replayed = Vec::new();
-        for end in workers.into_iter().map(|worker| worker.end).collect::<Vec<_>>() {
+        for end in workers.into_iter().map(|worker| worker.result_receiver).collect::<Vec<_>>() {
             replayed.push(end.await.map_err(replay_error)?);
         }
         Ok(Outcome { time, step_us: step_us * STEPS_MAX, recorded: arrivals.finish(), replayed })
@@ -130,7 +130,7 @@ impl<'a> ReplayWorker<'a> {
         let (work, mut batches) = mpsc::channel::<(Vec<StreamLimits>, Arc<Batch>)>(2);
         let (done, end) = oneshot::channel();
         let setup = current.setup(scenario, step_us);
-        let records_limit_effects = scenario.is_watched;
+        let records_limit_effects = scenario.records_limit_effects;
         let decide = move || {
             // Lower this thread's priority so that live requests go first. On systems other than Linux, this would
             // affect the whole process.
@@ -146,7 +146,7 @@ impl<'a> ReplayWorker<'a> {
             let _ = done.send(run.finish());
         };
         std::thread::Builder::new().name("replay".to_owned()).spawn(decide).map_err(replay_error)?;
-        Ok(Self { scenario, seen: HashSet::new(), work, end })
+        Ok(Self { scenario, seen: HashSet::new(), batch_sender: work, result_receiver: end })
     }
 
     /// Returns the limits that apply to a stream of requests in this scenario.
@@ -154,24 +154,24 @@ impl<'a> ReplayWorker<'a> {
         &mut self,
         current: &CurrentLimits,
         stream: &Stream,
-        tenants: &mut Tenants,
+        tenants: &mut TenantCache,
         used: &mut PriorUsageCache<'_>,
     ) -> Result<StreamLimits, AdminError> {
         let mut result = StreamLimits {
             pool: stream.pool.clone(),
             pool_limits: current.pool_limits(self.scenario, &stream.pool),
-            key: Scope { kind: ScopeKind::Key, id: stream.who.key.unwrap_or_default() },
+            key: Scope { kind: ScopeKind::Key, id: stream.caller.key.unwrap_or_default() },
             tenants: Vec::new(),
             priority: None,
-            used_before: Vec::new(),
+            prior_usage: Vec::new(),
         };
-        for scope in stream.who.scopes().filter(|_| current.has_limits) {
+        for scope in stream.caller.scopes().filter(|_| current.has_limits) {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             let tenant = self.scenario.tenant(&tenant);
             result.priority = result.priority.or(tenant.priority.filter(|_| current.has_priorities));
             for (limits, group) in tenant.limits_for(&[&stream.model, &stream.pool]) {
                 if self.seen.insert(limits.scope) {
-                    result.used_before.extend(used.get(scope, &limits, group).await?);
+                    result.prior_usage.extend(used.get(scope, &limits, group).await?);
                 }
                 result.tenants.push(limits);
             }

@@ -8,7 +8,7 @@ use super::{Admin, relative_time};
 use crate::doctor::findings::scope_argument;
 use crate::error::AdminError;
 use crate::format::{self, describe_limit, join_list, number, several, span};
-use crate::limits::tenant_cache::{Tenant, Tenants};
+use crate::limits::tenant_cache::{Tenant, TenantCache};
 use crate::reports::replays::{CurrentLimits, Outcome, Scenario};
 use admin_api::diagnostics::advice::{
     Advice, AdviceQuery, LimitAdvice, QueueAdvice, QueueShare, Recommendation, RecommendationOutcome,
@@ -35,16 +35,16 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     let requests_max = requests_max.unwrap_or(u64::MAX);
     let time = relative_time::read_range(&admin, &time, Some(DEFAULT_DAYS))?;
     let current = admin.replays.current_limits();
-    let baseline = [Scenario { is_watched: true, ..Scenario::default() }];
+    let baseline = [Scenario { records_limit_effects: true, ..Scenario::default() }];
     let mut outcome = admin.replays.run(&current, &baseline, (time.clone(), requests_max)).await?;
-    let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
+    let bindings = outcome.replayed[0].limit_effects.take().unwrap_or_default();
     let keys = group_by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
     let named: Vec<(String, &ReplayComparison)> = names.into_iter().zip(keys.iter().map(|(_, key)| key)).collect();
     let by_key = keys
         .iter()
         .zip(&named)
-        .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.today)));
+        .map(|((id, _), (name, key))| (Scope { kind: ScopeKind::Key, id: *id }, (&**name, &key.baseline)));
     let by_key: BTreeMap<Scope, (&str, &Tally)> = by_key.collect();
     let [never_reached, reached_daily, reached_sometimes] = classify_limits(&admin, &bindings).await;
     let candidates = candidate_changes(&admin, &current, &bindings, &by_key).await?;
@@ -62,7 +62,7 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
         from: rfc3339(outcome.time.start),
         to: rfc3339(outcome.time.end),
         notes,
-        requests: keys.iter().map(|(_, key)| key.happened.requests).sum(),
+        requests: keys.iter().map(|(_, key)| key.actual.requests).sum(),
         binds_daily: reached_daily,
         binds_sometimes: reached_sometimes,
         never_binds: never_reached,
@@ -76,8 +76,8 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
 async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAdvice>; 3] {
     let mut lists: [Vec<&LimitUse>; 3] = Default::default();
     for usage in bindings.limits.iter().filter(|usage| usage.days_used > 0) {
-        let is_daily = usage.days_bound * 10 >= usage.days_used * DAILY_THRESHOLD_TENTHS;
-        lists[if usage.days_bound == 0 {
+        let is_daily = usage.days_hit * 10 >= usage.days_used * DAILY_THRESHOLD_TENTHS;
+        lists[if usage.days_hit == 0 {
             0
         } else if is_daily {
             1
@@ -87,22 +87,22 @@ async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAd
         .push(usage);
     }
     for list in &mut lists {
-        list.sort_by_key(|usage| (Reverse((usage.refused, usage.wait_us)), usage.peak_percent()));
+        list.sort_by_key(|usage| (Reverse((usage.rejected, usage.wait_us)), usage.peak_percent()));
         list.truncate(LINES_MAX);
     }
     let scopes: Vec<Scope> = lists.iter().flatten().filter_map(|usage| usage.limit.scope()).collect();
     let names = admin.identity.names(&scopes).await;
     let row = |usage: &LimitUse| {
-        let owner = match (&usage.limit.of, usage.limit.scope()) {
+        let owner = match (&usage.limit.owner, usage.limit.scope()) {
             (ReachedLimitOwner::Pool(label), _) => label.to_string(),
             (_, scope) => scope.map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
         };
         let subject = format!("The limit of {} for {owner}", format::limit(&usage.limit));
         let days = several(usage.days_used, "day");
-        let rejected = (usage.refused > 0).then(|| format!("rejected {}", several(usage.refused, "request")));
+        let rejected = (usage.rejected > 0).then(|| format!("rejected {}", several(usage.rejected, "request")));
         let waited = (usage.waited > 0)
             .then(|| format!("delayed {} by a total of {}", several(usage.waited, "request"), span(usage.wait_us)));
-        let message = match usage.days_bound {
+        let message = match usage.days_hit {
             0 => format!("{subject}: never reached. Peak usage was {}% over {days}.", usage.peak_percent()),
             bound => format!(
                 "{subject}: reached on {bound} of {days}. It {}.",
@@ -113,8 +113,8 @@ async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAd
             sentence: message,
             limit: describe_limit(&usage.limit, &owner),
             days_used: usage.days_used,
-            days_bound: usage.days_bound,
-            refused: usage.refused,
+            days_bound: usage.days_hit,
+            refused: usage.rejected,
             waited: usage.waited,
             wait_total_ms: usage.wait_us / 1_000,
             peak_percent: usage.peak_percent(),
@@ -126,7 +126,10 @@ async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAd
 /// Lists the keys that waited longest, each with the keys whose requests were served in the meantime.
 fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<QueueAdvice> {
     let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
-    bindings.behind.iter().for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
+    bindings
+        .waited_behind
+        .iter()
+        .for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
     let rows = waiters(keys).into_iter().take(LINES_MAX).filter_map(|(key, name, tally)| {
         let mut others = ahead.remove(&key)?;
         let total: u64 = others.iter().map(|(count, _)| count).sum();
@@ -170,7 +173,7 @@ fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a 
 /// A candidate improvement to simulate.
 struct CandidateChange {
     /// A description of the change, worded as the start of a sentence.
-    what: String,
+    description: String,
     scenario: Scenario,
     /// The model whose requests the change is meant to help. If `None`, the change is for `key`.
     pool: Option<Arc<str>>,
@@ -187,9 +190,9 @@ async fn candidate_changes(
     keys: &BTreeMap<Scope, (&str, &Tally)>,
 ) -> Result<Vec<CandidateChange>, AdminError> {
     let mut pools: BTreeMap<Arc<str>, u64> = BTreeMap::new();
-    for usage in bindings.limits.iter().filter(|usage| usage.days_bound > 0) {
-        if let ReachedLimitOwner::Pool(label) = &usage.limit.of {
-            *pools.entry(label.clone()).or_default() += usage.refused + usage.waited;
+    for usage in bindings.limits.iter().filter(|usage| usage.days_hit > 0) {
+        if let ReachedLimitOwner::Pool(label) = &usage.limit.owner {
+            *pools.entry(label.clone()).or_default() += usage.rejected + usage.waited;
         }
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
@@ -202,20 +205,21 @@ async fn candidate_changes(
             }
             _ => format!("If you added another target to model \"{label}\", similar to its current {targets} targets"),
         };
-        let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
-        CandidateChange { what: description, scenario, pool: Some(label), key: None, command: None }
+        let scenario =
+            Scenario { scale_percents: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
+        CandidateChange { description, scenario, pool: Some(label), key: None, command: None }
     });
     let mut candidates: Vec<CandidateChange> = more.collect();
-    let mut tenants = Tenants::new(&admin.identity);
+    let mut tenants = TenantCache::new(&admin.identity);
     for (key, name, _) in waiters(keys).into_iter().filter(|_| current.has_priorities).take(CANDIDATES_MAX) {
         let Some(tenant) = tenants.get(key).await? else { continue };
         let higher = |now: KeyPriority| {
-            Tier::ALL.into_iter().rev().find(|tier| tier.priority().0 < now.own).map(|tier| (now, tier))
+            Tier::ALL.into_iter().rev().find(|tier| tier.priority().0 < now.default).map(|tier| (now, tier))
         };
         let Some((now, tier)) = tenant.priority.and_then(higher) else { continue };
-        let priority = Some(KeyPriority { own: tier.priority().0, tier, ..now });
+        let priority = Some(KeyPriority { default: tier.priority().0, tier, ..now });
         candidates.push(CandidateChange {
-            what: format!("If you moved key \"{name}\" to the {} tier", tier.as_str()),
+            description: format!("If you moved key \"{name}\" to the {} tier", tier.as_str()),
             scenario: Scenario {
                 tenants: [(key, Tenant { priority, ..Tenant::clone(&tenant) })].into(),
                 ..Scenario::default()
@@ -235,24 +239,24 @@ impl CandidateChange {
         let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
             let mut sums = [Tally::default(), Tally::default()];
             for (stream, tally) in outcome.recorded.streams.iter().zip(tallies) {
-                sums[usize::from(self.pool.as_ref() != Some(&stream.pool) && self.key != stream.who.key)].add(tally);
+                sums[usize::from(self.pool.as_ref() != Some(&stream.pool) && self.key != stream.caller.key)].add(tally);
             }
             sums
         });
         let instead = |then: &Tally, now: &Tally| {
             let waits = [then, now].map(|tally| span(tally.wait_us));
-            let rejected = [then, now].map(|tally| number(tally.refused));
+            let rejected = [then, now].map(|tally| number(tally.rejected));
             format!(
                 "spend {} in the queue instead of {}, with {} rejected instead of {}",
                 waits[0], waits[1], rejected[0], rejected[1]
             )
         };
-        let mut message = format!("{}, its requests would {}.", self.what, instead(&own_then, &own));
+        let mut message = format!("{}, its requests would {}.", self.description, instead(&own_then, &own));
         if self.key.is_some() {
             message.push_str(&format!(" All other requests would {}.", instead(&others_then, &others)));
         }
         let outcome = |tally: &Tally| RecommendationOutcome {
-            refused: tally.refused,
+            refused: tally.rejected,
             wait_total_ms: tally.wait_us / 1_000,
             cost_nano_usd: tally.cost_nano_usd,
         };

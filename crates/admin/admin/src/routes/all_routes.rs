@@ -73,7 +73,7 @@ pub fn router(admin: Admin) -> Router {
     };
     let not_found = || {
         any(async || {
-            AdminError::Unknown(
+            AdminError::NotFoundWithMessage(
                 "This admin API endpoint does not exist. See `GET /api/v1/openapi.json` for all endpoints.".to_owned(),
             )
         })
@@ -188,8 +188,9 @@ pub fn route_rules() -> Vec<RouteRule> {
         RouteRule { method: route.method, path: route.full_path(), requirement }
     });
     let rule = |method, path: String, requirement| RouteRule { method, path, requirement };
-    let kinds =
-        KINDS.into_iter().map(|kind| (if kind.sent == RequestEncoding::Socket { "get" } else { "post" }, kind.path));
+    let kinds = KINDS
+        .into_iter()
+        .map(|kind| (if kind.encoding == RequestEncoding::Socket { "get" } else { "post" }, kind.path));
     let model_routes = MODEL_ROUTES.into_iter().chain(kinds);
     let with_scope = Requirement::Credential("A key or token with the endpoint's scope");
     operator

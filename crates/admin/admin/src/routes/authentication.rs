@@ -79,7 +79,7 @@ async fn authenticate(
     let is_personal = matches!(access, Access::OwnScope | Access::SignIn);
     let has_role = !is_personal && is_admin_network && caller.scopes.allows(RouteGroup::Admin);
     let role = caller.role.filter(|_| has_role).unwrap_or(Role::GatewayUser);
-    let key = match is_personal && caller.scopes.allows(RouteGroup::Own) {
+    let key = match is_personal && caller.scopes.allows(RouteGroup::SelfService) {
         true => Some(Arc::new(admin.identity.key(&KeyRef::Id(caller.key_id)).await?)),
         false => None,
     };

@@ -23,7 +23,7 @@ pub(super) async fn list(State(admin): State<Admin>, input: Input<ListBatchesQue
     let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| Batch::parse_id(&after).ok_or_else(unknown)).transpose()?;
     let store = BatchStore::new(admin.identity.clone());
-    let page = Page { after, is_ascending: false, most: PAGE_SIZE };
+    let page = Page { after, is_ascending: false, limit: PAGE_SIZE };
     let batches = store.batches(None, page, cluster_wall_us()).await.map_err(StoreError::Down)?;
     let next = batches.last().filter(|_| batches.len() as u64 == PAGE_SIZE).map(Batch::name);
     Ok(Reply::ok(&BatchList { batches: summaries(&admin, &batches).await, next }))
@@ -33,7 +33,9 @@ pub(super) async fn cancel(State(admin): State<Admin>, PathName(name): PathName,
     let unknown = || AdminError::not_found("batch", &name);
     let store = BatchStore::new(admin.identity.clone());
     let id = Batch::parse_id(&name).ok_or_else(unknown)?;
-    let batch = store.update_progress(id, |progress| _ = progress.close(EndReason::Cancelled, cluster_wall_us())).await;
+    let batch = store
+        .update_progress(id, |progress| _ = progress.stop_new_lines(EndReason::Cancelled, cluster_wall_us()))
+        .await;
     let batch = batch.map_err(StoreError::Indeterminate)?.ok_or_else(unknown)?;
     Ok(Reply::ok(&summaries(&admin, &[batch]).await[0]))
 }
@@ -51,12 +53,12 @@ async fn summaries(admin: &Admin, batches: &[Batch]) -> Vec<BatchSummary> {
         model: batch.model.clone(),
         status: batch.status().to_owned(),
         request_counts: BatchRequestCounts {
-            total: batch.terms.lines,
+            total: batch.params.lines,
             completed: batch.progress.totals.answered,
             failed: batch.progress.totals.failed,
         },
         created_at: rfc3339(batch.created_at),
-        expires_at: rfc3339(batch.terms.expires_at),
+        expires_at: rfc3339(batch.params.expires_at),
         ended_at: batch.progress.ended_at.map(rfc3339),
         tokligence: details(batch),
     };
@@ -69,13 +71,13 @@ fn details(batch: &Batch) -> BatchDetails {
     BatchDetails {
         cost_nano_usd: progress.totals.cost,
         estimate_nano_usd: batch.estimate(),
-        budget_nano_usd: batch.terms.budget_nano_usd,
+        budget_nano_usd: batch.params.budget_nano_usd,
         paused: progress.paused.clone(),
         forecast: progress.forecast.map(|forecast| BatchForecast {
             earliest: rfc3339(forecast.earliest),
             likely: rfc3339(forecast.likely),
             latest: rfc3339(forecast.latest),
-            is_in_time: forecast.likely <= batch.terms.expires_at,
+            is_in_time: forecast.likely <= batch.params.expires_at,
             past_weeks: forecast.weeks,
         }),
         provider_service: progress.service.clone().map(|target| BatchProviderService {
@@ -97,7 +99,7 @@ mod tests {
         let mut batch = Batch::default();
         assert_eq!(serde_json::json!(details(&batch)), batch.details());
         batch.session = Some([7; 16]);
-        batch.terms.budget_nano_usd = Some(9);
+        batch.params.budget_nano_usd = Some(9);
         batch.progress.totals.cost = 5;
         batch.progress.totals.served = 6;
         batch.progress.paused = Some("over budget".to_owned());

@@ -41,7 +41,7 @@ pub(super) async fn set(
     let models = models.into_value_or_empty().map(ModelPatterns::new);
     admin.require_upgrade("response caching")?;
     let (scope, name, before) = lookup(&admin, &scope).await?;
-    let ttl_max_s = admin.app.answers.store().map_or(DEFAULT_TTL_S, |store| store.retention_s());
+    let ttl_max_s = admin.app.response_store.store().map_or(DEFAULT_TTL_S, |store| store.retention_s());
     let ttl_s = ttl_s.or(before.as_ref().map(|before| before.ttl_s)).unwrap_or(DEFAULT_TTL_S.min(ttl_max_s));
     if !(1..=ttl_max_s).contains(&ttl_s) {
         let problem = format!(
@@ -55,7 +55,7 @@ pub(super) async fn set(
         scope,
         ttl_s,
         price_percent: price_percent.unwrap_or(DEFAULT_PRICE_PERCENT),
-        begun_at: before.as_ref().map_or(0, |before| before.begun_at),
+        reset_at: before.as_ref().map_or(0, |before| before.reset_at),
         models: models.or(before.map(|before| before.models)).unwrap_or_default(),
     };
     reset(&admin, settings, &name).await
@@ -76,7 +76,7 @@ pub(super) async fn remove(State(admin): State<Admin>, PathName(scope): PathName
 
 /// Resets a cache, so that it uses entry names that none of its existing responses have.
 async fn reset(admin: &Admin, settings: TenantCacheSettings, name: &str) -> Outcome<ResponseCache> {
-    let settings = TenantCacheSettings { begun_at: wall_us().max(settings.begun_at + 1), ..settings };
+    let settings = TenantCacheSettings { reset_at: wall_us().max(settings.reset_at + 1), ..settings };
     admin.identity.while_up(admin.identity.database().set_cache(&settings)).await.map_err(StoreError::from)?;
     cache_sync::broadcast_change(&admin.app, admin.capacity.leader(), settings.scope).await;
     Ok(Reply::ok(&empty_cache(&settings, name)))
@@ -104,7 +104,7 @@ async fn lookup(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<Ten
 }
 
 fn not_enabled(name: &str) -> AdminError {
-    AdminError::Unknown(format!(
+    AdminError::NotFoundWithMessage(format!(
         "Response caching is not enabled for \"{name}\". Run `gateway cache list` to see all caches."
     ))
 }
@@ -117,7 +117,7 @@ fn empty_cache(settings: &TenantCacheSettings, name: &str) -> ResponseCache {
         ttl_s: settings.ttl_s,
         price_percent: settings.price_percent,
         models: settings.models.iter().map(str::to_owned).collect(),
-        begun_at: rfc3339(settings.begun_at),
+        begun_at: rfc3339(settings.reset_at),
         answers: 0,
         bytes: 0,
     }

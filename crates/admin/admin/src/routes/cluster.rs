@@ -115,7 +115,7 @@ pub(super) async fn undrain(
 }
 
 async fn set_drained(admin: &Admin, principal: &AdminPrincipal, id: &str, on: bool) -> Outcome<ClusterStatus> {
-    let change = ClusterChange::Drain { id: parse_node_id(id)?, on, by: principal.actor.to_string() };
+    let change = ClusterChange::Drain { id: parse_node_id(id)?, is_draining: on, by: principal.actor.to_string() };
     apply_change(admin, change).await
 }
 

@@ -109,7 +109,7 @@ pub(super) async fn apply(
         all.aliases.insert(alias, AddedAlias { over_file, model });
     }
     let named = all.models.iter().flat_map(|(name, model)| specified_keys(name, &model.fields)).collect();
-    let edit = ModelEdit { edit: model_edits::replace(all)?, named };
+    let edit = ModelEdit { edit: model_edits::replace(all)?, specified_keys: named };
     apply_edit(&admin, principal, edit, version, dry_run, ("config.apply", "all")).await
 }
 
@@ -158,7 +158,7 @@ async fn apply_edit(
     let mut after = before.added.clone();
     (edit.edit)(&mut after, &before)?;
     let limits = admin.settings.models.limits();
-    let plan = EditPlan::new(limits, &before.file, &before.added, &after, &edit.named);
+    let plan = EditPlan::new(limits, &before.file, &before.added, &after, &edit.specified_keys);
     let current = with_current_limits(limits, &before.file, &before.added);
     let changes = differences(&current, &plan.models_after(limits, &before.file, &after));
     let version = if dry_run {

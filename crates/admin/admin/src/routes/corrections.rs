@@ -30,9 +30,9 @@ pub(super) async fn history(admin: &Admin) -> Result<PriceHistory, StoreError> {
 fn other_names(admin: &Admin, model: &str) -> PriceNames {
     let Some(found) = admin.app.pools.find(model) else { return PriceNames::unknown(model) };
     PriceNames {
-        behind: found.model.to_string(),
-        there: engine::price_lookup::upstream_name(&found).to_string(),
-        by_target: found.pool.targets.iter().any(|target| target.location.is_known()),
+        resolved_model: found.model.to_string(),
+        upstream_model: engine::price_lookup::upstream_name(&found).to_string(),
+        has_target_prices: found.pool.targets.iter().any(|target| target.location.is_known()),
     }
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn preview(
     new: StoredPrice,
 ) -> Result<PriceCorrectionPreview, StoreError> {
     let task_admin = admin.clone();
-    let changes = admin.identity.report(ReportSize::Sum, move |_| async move {
+    let changes = admin.identity.report(ReportSize::Aggregation, move |_| async move {
         let other_names = |model: &str| other_names(&task_admin, model);
         Corrector {
             identity: &task_admin.identity,
@@ -124,7 +124,7 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<PriceC
         model: correction.model,
         from: rfc3339(correction.valid_from),
         done: correction.passes > 0,
-        has_come_to: (correction.passes == 0).then(|| rfc3339(correction.place.started_at)),
+        has_come_to: (correction.passes == 0).then(|| rfc3339(correction.cursor.started_at)),
         months: months(&changes),
     });
     Ok(Reply::ok(&PriceCorrectionList { corrections: corrections.collect(), closed_through: closed.month }))

@@ -36,7 +36,7 @@ const CODE_CHARS: usize = 12;
 /// Returns the gateway's URL, or a "not found" error if SSO is not configured.
 fn address(admin: &Admin, headers: &HeaderMap, uri: &Uri) -> Result<String, AdminError> {
     match admin.issuers.address() {
-        None => Err(AdminError::Unknown(
+        None => Err(AdminError::NotFoundWithMessage(
             "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the gateway's configuration."
                 .to_owned(),
         )),

@@ -111,7 +111,7 @@ async fn find_by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Reques
         )
     })?;
     let found = RequestHistory::find_by_id(&admin.identity, id).await?;
-    if let Some(history) = found.filter(|history| viewer.can_view(history.tries[0].0.who)) {
+    if let Some(history) = found.filter(|history| viewer.can_view(history.attempts[0].0.caller)) {
         return Ok(history);
     }
     let id = RequestId(id).to_string();
@@ -195,7 +195,7 @@ fn not_found_error(admin: &Admin, problem: &str) -> AdminError {
     if let Err(not_yet) = admin.require_upgrade("request history") {
         return not_yet;
     }
-    AdminError::Unknown(match admin.app.pools.served_config().served.usage.decisions_days {
+    AdminError::NotFoundWithMessage(match admin.app.pools.served_config().served.usage.decisions_days {
         0 => format!("{problem}. Request history is turned off, because `usage.decisions_days` is 0."),
         days => format!("{problem}. Request history is kept for {}.", format::several(days, "day")),
     })
@@ -208,52 +208,52 @@ async fn explanation(
     others: &Competitors,
     nearby: Option<NearbyStats>,
 ) -> RequestExplanation {
-    let (first, arrival) = &history.tries[0];
+    let (first, arrival) = &history.attempts[0];
     let limited_attempt = history.limited_attempt();
     let limit = limited_attempt.and_then(|(head, _)| head.limit.as_deref());
     let is_caller = matches!(viewer, Viewer::Caller(_));
-    let [held_by, went_first] = [&others.held_by, &others.went_first].map(|shares| {
-        shares.iter().filter(|share| !is_caller && viewer.can_view(share.who)).take(LINES_MAX).collect::<Vec<_>>()
+    let [held_by, went_first] = [&others.holders, &others.served_first].map(|shares| {
+        shares.iter().filter(|share| !is_caller && viewer.can_view(share.caller)).take(LINES_MAX).collect::<Vec<_>>()
     });
-    let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.who.scopes());
-    let scopes: Vec<Scope> = scopes.chain(first.who.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect();
+    let scopes = held_by.iter().chain(&went_first).flat_map(|share| share.caller.scopes());
+    let scopes: Vec<Scope> = scopes.chain(first.caller.scopes()).chain(limit.and_then(ReachedLimit::scope)).collect();
     let names = admin.identity.names(&scopes).await;
     let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
-    let key = name(ScopeKind::Key, first.who.key).or(first.who.key.map(|_| "(deleted)"));
+    let key = name(ScopeKind::Key, first.caller.key).or(first.caller.key.map(|_| "(deleted)"));
     let owner = limit.and_then(ReachedLimit::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
-    let model = first.terms.model.as_deref().map(str::to_owned);
+    let model = first.params.model.as_deref().map(str::to_owned);
     // The fields about other callers are omitted unless the request reached a limit and the viewer has a role.
     let shared = limit.filter(|_| !is_caller);
     let held_since = others.since_us.filter(|us| *us > 0).map(rfc3339);
-    let known_holders: u64 = others.held_by.iter().map(|share| share.requests).sum();
+    let known_holders: u64 = others.holders.iter().map(|share| share.requests).sum();
     RequestExplanation {
         id: RequestId(arrival.request).to_string(),
         at: rfc3339(arrival.arrival_us()),
         node: arrival.node,
         sentences: summarize(history, others, &Names { key, owner, zone: &relative_time::zone(admin) }).into(),
         outcome: outcome(history.last()).to_owned(),
-        key_id: first.who.key.map(hex::encode),
+        key_id: first.caller.key.map(hex::encode),
         key: key.map(str::to_owned),
-        user: name(ScopeKind::User, first.who.user).map(str::to_owned),
-        team: name(ScopeKind::Team, first.who.team).map(str::to_owned),
+        user: name(ScopeKind::User, first.caller.user).map(str::to_owned),
+        team: name(ScopeKind::Team, first.caller.team).map(str::to_owned),
         model: model.clone(),
         wait_us: history.wait_us(),
-        equal_refusals: Some(history.equal).filter(|equal| *equal > 0),
-        is_of_flood: history.is_of_flood,
-        tries: history.tries.iter().map(explain_attempt).collect(),
-        limit: limit.zip(limited_attempt).map(|(limit, (_, entry))| match limit.of {
+        equal_refusals: Some(history.identical_rejections).filter(|equal| *equal > 0),
+        is_of_flood: history.is_in_flood,
+        tries: history.attempts.iter().map(explain_attempt).collect(),
+        limit: limit.zip(limited_attempt).map(|(limit, (_, entry))| match limit.owner {
             ReachedLimitOwner::Pool(_) if is_caller => explain_hidden_limit(limit, entry, model),
             _ => explain_limit(limit, entry, &names),
         }),
-        held_by: shared.map(|limit| shares(&others.held_by, &held_by, limit.dimension(), &names)),
-        went_first: shared.map(|limit| shares(&others.went_first, &went_first, limit.dimension(), &names)),
+        held_by: shared.map(|limit| shares(&others.holders, &held_by, limit.dimension(), &names)),
+        went_first: shared.map(|limit| shares(&others.served_first, &went_first, limit.dimension(), &names)),
         held_since: shared.map_or(Patch::Keep, |_| held_since.map_or(Patch::Clear, Patch::Set)),
         is_partial: shared.map(|_| others.is_partial),
         // An attempt is recorded only when it completes, so attempts that are still running are unknown.
         holders_unknown: shared
             .filter(|limit| limit.dimension() == Dimension::Concurrent)
-            .map(|limit| limit.most.saturating_sub(known_holders)),
-        around: nearby.map(|NearbyStats { within_us, requests, refused, waited }| NearbyTraffic {
+            .map(|limit| limit.max.saturating_sub(known_holders)),
+        around: nearby.map(|NearbyStats { window_us: within_us, requests, rejected: refused, waited }| NearbyTraffic {
             within_s: within_us / 1_000_000,
             requests,
             refused,
@@ -263,7 +263,7 @@ async fn explanation(
 }
 
 fn explain_limit(limit: &ReachedLimit, entry: &Entry, names: &BTreeMap<Scope, String>) -> LimitExplanation {
-    let owner = match &limit.of {
+    let owner = match &limit.owner {
         ReachedLimitOwner::Pool(label) => label.to_string(),
         _ => limit.scope().map(|scope| scope_argument(scope, names.get(&scope))).unwrap_or_default(),
     };
@@ -298,8 +298,8 @@ fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<Strin
 
 /// Returns the used and the reserved amount of the quota that rejected an attempt.
 fn quota_usage(limit: &ReachedLimit, entry: &Entry) -> Option<(u64, u64)> {
-    match (entry.facts.end, limit.dimension()) {
-        (AttemptEnd::Refused(details), Dimension::Quota(_)) => Some((details.used, details.held)),
+    match (entry.details.end, limit.dimension()) {
+        (AttemptEnd::Rejected(details), Dimension::Quota(_)) => Some((details.used, details.reserved)),
         _ => None,
     }
 }
@@ -312,7 +312,7 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
     let (total_requests, total_amount) = all.iter().fold((0, 0), add);
     let (listed_requests, listed_amount) = listed.iter().copied().fold((0, 0), add);
     let rest = Share {
-        who: decisions::CallerIds::default(),
+        caller: decisions::CallerIds::default(),
         requests: total_requests - listed_requests,
         amount: total_amount - listed_amount,
     };
@@ -320,9 +320,9 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
         id.map(|id| names.get(&Scope { kind, id }).cloned().unwrap_or_else(|| hex::encode(id)))
     };
     let row = |share: &Share| LimitShare {
-        key: name(ScopeKind::Key, share.who.key),
-        user: name(ScopeKind::User, share.who.user),
-        team: name(ScopeKind::Team, share.who.team),
+        key: name(ScopeKind::Key, share.caller.key),
+        user: name(ScopeKind::User, share.caller.user),
+        team: name(ScopeKind::Team, share.caller.team),
         requests: share.requests,
         amount: share.amount,
         in_words: format::amount(dimension, share.amount),
@@ -332,24 +332,24 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
 }
 
 fn outcome((_, entry): &(Head, Entry)) -> &'static str {
-    match entry.facts.end {
-        AttemptEnd::Left => "left",
-        AttemptEnd::Unreached => "unreached",
-        AttemptEnd::Refused(_) => "refused",
-        AttemptEnd::Called(call) if call.is_cut => "cut",
-        AttemptEnd::Called(call) if call.http_status >= 400 => "failed",
-        AttemptEnd::Called(_) => "served",
+    match entry.details.end {
+        AttemptEnd::ClientDisconnected => "left",
+        AttemptEnd::ConnectFailed => "unreached",
+        AttemptEnd::Rejected(_) => "refused",
+        AttemptEnd::Sent(call) if call.is_interrupted => "cut",
+        AttemptEnd::Sent(call) if call.http_status >= 400 => "failed",
+        AttemptEnd::Sent(_) => "served",
     }
 }
 
 fn explain_attempt(attempt: &(Head, Entry)) -> AttemptExplanation {
-    let (Head { terms, refusal, .. }, Entry { facts, at_us, .. }) = attempt;
+    let (Head { params: terms, rejection: refusal, .. }, Entry { details: facts, at_us, .. }) = attempt;
     let amounts = |amounts: decisions::Amounts| AttemptAmounts {
         tokens: amounts.tokens,
         quota_tokens: amounts.tokens.saturating_add(amounts.extra_tokens),
         cost_nano_usd: amounts.cost_nano_usd,
     };
-    let call = if let AttemptEnd::Called(call) = facts.end { Some(call) } else { None };
+    let call = if let AttemptEnd::Sent(call) = facts.end { Some(call) } else { None };
     let error = refusal.as_deref();
     AttemptExplanation {
         at: rfc3339(*at_us),
@@ -367,11 +367,11 @@ fn explain_attempt(attempt: &(Head, Entry)) -> AttemptExplanation {
         counted_prompt_tokens: facts.size.map(|size| size.prompt_tokens),
         reserved: facts.size.map(|size| amounts(size.reserved)),
         status: error.map(|error| error.status).or(call.map(|call| call.http_status)),
-        took_us: call.map(|call| call.took_us),
+        took_us: call.map(|call| call.duration_us),
         charged: call.map(|call| amounts(call.charged)),
         prompt_tokens: call.map(|call| call.prompt_tokens),
         completion_tokens: call.map(|call| call.completion_tokens),
         reason: error.map(|error| error.reason.to_string()),
-        message: error.map(|error| error.sentence.to_string()),
+        message: error.map(|error| error.message.to_string()),
     }
 }

@@ -146,10 +146,10 @@ pub(super) async fn undo(
         let problem = "There is no guardrail change to undo, because no earlier version of the guardrail settings is \
              stored."
             .to_owned();
-        let before = now.before.clone();
+        let before = now.previous.clone();
         let before = before.ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem })?;
         let current_detector =
-            |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
+            |name: &String| now.current.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
         if before
             .rules
             .iter()
@@ -190,7 +190,7 @@ fn base_rules(now: &BaseRules) -> Result<RuleSet, AdminError> {
     let problem = "None of the reachable nodes has the cluster's guardrail settings. Start the nodes that are down. \
         If you restored a backup from an older version, copy `firewall.json` from one of the original nodes into the \
         data directory, or reset all guardrails with `gateway guardrail delete all`.";
-    now.rules.clone().ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem: problem.to_owned() })
+    now.current.clone().ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem: problem.to_owned() })
 }
 
 /// Rejects enforced rules unless the handling of content that cannot be scanned has been chosen.

@@ -43,7 +43,7 @@ pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStat
     let since = since.map_or(until.saturating_sub(DEFAULT_HOURS), |since| since.wall_us / HOUR_US);
     let (examples, silent_nodes) = examples(&admin, since..until, by).await;
     let rules = if let Some(by) = by {
-        let counts = admin.identity.report(ReportSize::Sum, move |database| async move {
+        let counts = admin.identity.report(ReportSize::Aggregation, move |database| async move {
             Ok(counts_by_group(&database, since..until, by).await?)
         });
         let mut groups: BTreeMap<Option<String>, Vec<RuleCount>> = BTreeMap::new();
@@ -53,9 +53,9 @@ pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStat
             .flat_map(|(name, counts)| group_by_rule(counts, &name.map_or(Patch::Clear, Patch::Set)))
             .collect()
     } else {
-        let counts = admin
-            .identity
-            .report(ReportSize::Sum, move |database| async move { Ok(counts_by_rule(&database, since..until).await?) });
+        let counts = admin.identity.report(ReportSize::Aggregation, move |database| async move {
+            Ok(counts_by_rule(&database, since..until).await?)
+        });
         group_by_rule(counts.await?, &Patch::Keep)
     };
     let [since, until] = [since, until].map(|hour| rfc3339(hour * HOUR_US));
@@ -102,7 +102,7 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -
 /// Combines the counts of each rule's modes. `owner` is the key or team that the counts belong to.
 fn group_by_rule(counts: Vec<RuleCount>, owner: &Patch<String>) -> Vec<GuardrailCounts> {
     let mut rules: BTreeMap<String, BTreeMap<String, GuardrailModeCount>> = BTreeMap::new();
-    for RuleCount { rule, mode, requests, found } in counts {
+    for RuleCount { rule, mode, requests, matches: found } in counts {
         rules.entry(rule).or_default().insert(mode, GuardrailModeCount { requests, found });
     }
     let rows = rules.into_iter().map(|(rule, mut modes)| {

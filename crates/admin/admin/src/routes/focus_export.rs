@@ -25,7 +25,7 @@ const CSV_HEADER: &str = "BilledCost,BillingAccountId,BillingAccountName,Billing
 /// Returns the file for a period, with one row for each day, team, key, model, target and tag.
 pub(super) async fn export(admin: &Admin, only: ReportFilter, period: Period) -> Result<String, StoreError> {
     let calendar = admin.quotas.calendar.clone();
-    let rows = admin.identity.report(ReportSize::Sum, move |database| async move {
+    let rows = admin.identity.report(ReportSize::Aggregation, move |database| async move {
         usage_charges(&database, &only, period, &calendar).await.map_err(to_store_error)
     });
     let rows = rows.await?;
@@ -48,7 +48,7 @@ fn as_csv(
     let mut csv = CsvWriter::new(Some(CSV_HEADER));
     let mut periods: HashMap<&str, [String; 4]> = HashMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
-        let [day, team, key, model, provider, tag] = &row.of[..] else { continue };
+        let [day, team, key, model, provider, tag] = &row.group[..] else { continue };
         let name = |index: usize| row.names[index].as_deref().unwrap_or_default();
         let [day, day_end, month, month_end] = &*periods.entry(day).or_insert_with(|| bounds(day, calendar));
         let cost = decimal(row.sum.cost_nano_usd.into(), 9);
@@ -147,7 +147,7 @@ mod tests {
 
     fn row() -> ReportRow {
         ReportRow {
-            of: ["2026-12-31", "0a", "0b", "gpt-5", "azure", "center, 7"].map(str::to_owned).to_vec(),
+            group: ["2026-12-31", "0a", "0b", "gpt-5", "azure", "center, 7"].map(str::to_owned).to_vec(),
             names: vec![None, Some("Süd".to_owned()), Some("=app".to_owned()), None, None, None],
             sum: UsageSum { calls: 2, ok: 2, charged_tokens: 30, cost_nano_usd: 1_500_000, ..UsageSum::default() },
             ..ReportRow::default()

@@ -57,7 +57,7 @@ pub(super) async fn compare(
         let span = [day, day.saturating_add(1.day())].map(|day| calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0));
         let mut calls = admin
             .identity
-            .report(ReportSize::Sum, move |database| async move { Ok(provider_day(&database, span).await?) })
+            .report(ReportSize::Aggregation, move |database| async move { Ok(provider_day(&database, span).await?) })
             .await?;
         calls.iter_mut().for_each(|call| call.model = upstream_name(&admin, &call.model, &call.provider));
         // Behind a proxy, the host does not identify a target's provider, so match on the billed models instead.

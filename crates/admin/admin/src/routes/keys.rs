@@ -124,7 +124,7 @@ pub(super) async fn rotate(
     input: BodyInput<RotateKeyRequest>,
 ) -> Outcome<KeyWithSecret> {
     let rotation = Rotation::read(&principal, &reference, input).await?;
-    if let Some(response) = replay_response(&admin, rotation.once.as_ref()).await? {
+    if let Some(response) = replay_response(&admin, rotation.idempotency.as_ref()).await? {
         return Ok(response);
     }
     let current = find(&admin, &reference).await?;
@@ -144,7 +144,7 @@ pub(super) async fn rotate(
 
 /// A request to rotate a key.
 pub(super) struct Rotation {
-    pub(super) once: Option<IdempotentRequest>,
+    pub(super) idempotency: Option<IdempotentRequest>,
     overlap_s: u64,
 }
 
@@ -156,7 +156,7 @@ impl Rotation {
     ) -> Result<Self, AdminError> {
         let (RotateKeyRequest { overlap_s }, bytes) = input.body_with_bytes().await?;
         let idempotency = principal.idempotency_token(&input.head.headers, &format!("rotate {reference}"), &bytes)?;
-        Ok(Self { once: idempotency, overlap_s: overlap_s.unwrap_or(OVERLAP_S) })
+        Ok(Self { idempotency, overlap_s: overlap_s.unwrap_or(OVERLAP_S) })
     }
 }
 
@@ -165,7 +165,7 @@ pub(super) async fn rotate_secret(
     admin: &Admin,
     principal: &AdminPrincipal,
     current: &Key,
-    Rotation { once, overlap_s }: Rotation,
+    Rotation { idempotency: once, overlap_s }: Rotation,
 ) -> Outcome<KeyWithSecret> {
     let until = cluster_wall_us() + overlap_s * 1_000_000;
     let id = KeyRef::Id(current.caller.key_id);
@@ -193,7 +193,10 @@ pub(super) async fn list(
     let part = find.unwrap_or_default();
     let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
-    let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: principal.team()?, user: None }).await?;
+    let keys = admin
+        .identity
+        .list_keys(revoked, ListPage { after, name_contains: part, team: principal.team()?, user: None })
+        .await?;
     let fullest = |key: &Key| {
         let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
         quotas::fullest_quota(&admin, &key.limits.tenant(scope, key.version), &key.model_quotas)

@@ -11,7 +11,7 @@ use crate::doctor::findings::scope_argument;
 use crate::error::AdminError;
 use crate::format::{self, dimension_name, money, several};
 use crate::limits::quota_history::window_at;
-use crate::limits::tenant_cache::Tenants;
+use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use admin_api::diagnostics::impact::{ImpactReport, ImpactSelection, KeyImpact, QuotaRefund};
 use axum::extract::State;
@@ -39,14 +39,14 @@ const KEYS_MAX: usize = 500;
 struct LimitImpact {
     keys: BTreeMap<[u8; 16], KeyTotals>,
     /// The amount that each open quota was charged for the attempts that a refund covers.
-    counted: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
+    charged: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
     /// The number of attempts that an earlier refund covered.
-    repaired: u64,
+    already_refunded: u64,
 }
 
 #[derive(Clone, Copy, Default)]
 struct KeyTotals {
-    refused: u64,
+    rejected: u64,
     waited: u64,
     wait_us: u64,
     calls: u64,
@@ -144,7 +144,7 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
         format!(
             "pool:{}",
             found
-                .ok_or_else(|| AdminError::Unknown(format!(
+                .ok_or_else(|| AdminError::NotFoundWithMessage(format!(
                     "{} To analyze the limits of an API key, user or team, use `key:NAME`, `user:NAME` or `team:NAME`.",
                     unknown()
                 )))?
@@ -168,31 +168,31 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
 /// Returns whether the requests of a record head are subject to the limits of `subject`.
 fn is_subject_to(subject: &str, head: &Head) -> bool {
     match subject.strip_prefix("pool:") {
-        Some(label) => head.terms.pool.as_deref() == Some(label),
-        None => head.who.scopes().any(|scope| format_scope(scope) == subject),
+        Some(label) => head.params.pool.as_deref() == Some(label),
+        None => head.caller.scopes().any(|scope| format_scope(scope) == subject),
     }
 }
 
 /// Returns whether the requests of a record head hit a limit that belongs to `subject`.
 fn has_hit_limit(subject: &str, head: &Head) -> bool {
-    head.limit.as_ref().is_some_and(|limit| match (&limit.of, limit.scope()) {
+    head.limit.as_ref().is_some_and(|limit| match (&limit.owner, limit.scope()) {
         (ReachedLimitOwner::Pool(_), _) => subject.starts_with("pool:"),
         (_, scope) => {
-            scope.and_then(|scope| head.who.limit_owner(scope)).is_some_and(|owner| format_scope(owner) == subject)
+            scope.and_then(|scope| head.caller.limit_owner(scope)).is_some_and(|owner| format_scope(owner) == subject)
         }
     })
 }
 
 fn is_covered_by(repair: &Repair, head: &Head, entry: &Entry, call: &CallDetails) -> bool {
     (repair.from_us..repair.to_us).contains(&entry.arrival_us())
-        && entry.decided_us().saturating_add(call.took_us) < repair.ended_before_us
-        && repair.key.is_none_or(|key| head.who.key == Some(key))
+        && entry.decided_us().saturating_add(call.duration_us) < repair.ended_before_us
+        && repair.key.is_none_or(|key| head.caller.key == Some(key))
 }
 
 async fn find(admin: &Admin, refund: &Repair, earlier: &[Repair]) -> Result<LimitImpact, AdminError> {
     let mut records = DecisionReader::open(&admin.identity, refund.from_us..refund.to_us).await?;
     let mut impact = LimitImpact::default();
-    let mut tenants = Tenants::new(&admin.identity);
+    let mut tenants = TenantCache::new(&admin.identity);
     while let Some(slots) = records.next().await? {
         for slot in &slots {
             impact.add(admin, slot, (refund, earlier), &mut tenants).await?;
@@ -208,7 +208,7 @@ impl LimitImpact {
         admin: &Admin,
         slot: &Slot,
         (refund, earlier): (&Repair, &[Repair]),
-        tenants: &mut Tenants,
+        tenants: &mut TenantCache,
     ) -> Result<(), AdminError> {
         let classify_head =
             |head: &Head| is_subject_to(&refund.subject, head).then(|| has_hit_limit(&refund.subject, head));
@@ -218,17 +218,17 @@ impl LimitImpact {
         for (head, entry) in
             slot.decisions().filter(|(_, entry)| (refund.from_us..refund.to_us).contains(&entry.arrival_us()))
         {
-            let (Some(hit_limit), Some(key)) = (heads[entry.head], head.who.key) else { continue };
-            match entry.facts.end {
-                AttemptEnd::Refused(_) | AttemptEnd::Left if hit_limit => {
-                    self.keys.entry(key).or_default().refused += entry.facts.count()
+            let (Some(hit_limit), Some(key)) = (heads[entry.head], head.caller.key) else { continue };
+            match entry.details.end {
+                AttemptEnd::Rejected(_) | AttemptEnd::ClientDisconnected if hit_limit => {
+                    self.keys.entry(key).or_default().rejected += entry.details.count()
                 }
-                AttemptEnd::Called(call) => {
+                AttemptEnd::Sent(call) => {
                     let totals = self.keys.entry(key).or_default();
                     let charged = call.charged;
                     (totals.waited, totals.wait_us) = (
                         totals.waited + u64::from(hit_limit),
-                        totals.wait_us + u64::from(hit_limit) * entry.facts.wait.us,
+                        totals.wait_us + u64::from(hit_limit) * entry.details.wait.us,
                     );
                     totals.calls += 1;
                     totals.tokens = totals.tokens.saturating_add(charged.tokens).saturating_add(charged.extra_tokens);
@@ -237,7 +237,7 @@ impl LimitImpact {
                         .iter()
                         .any(|one| is_covered_by(one, head, entry, &call) && is_subject_to(&one.subject, head))
                     {
-                        self.repaired += 1;
+                        self.already_refunded += 1;
                     } else if call.quotas != 0 && is_covered_by(refund, head, entry, &call) {
                         calls
                             .entry((entry.head, entry.decided_us() / MINUTE_US))
@@ -261,13 +261,13 @@ impl LimitImpact {
         head: &Head,
         at_us: u64,
         calls: &[(u64, CallDetails)],
-        tenants: &mut Tenants,
+        tenants: &mut TenantCache,
     ) -> Result<(), AdminError> {
         let names: Vec<&str> =
-            [&head.terms.model, &head.terms.pool].into_iter().flatten().map(|name| &**name).collect();
+            [&head.params.model, &head.params.pool].into_iter().flatten().map(|name| &**name).collect();
         let calendar = &admin.quotas.calendar;
         let now_us = wall_us();
-        for scope in head.who.scopes() {
+        for scope in head.caller.scopes() {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             for (limits, group) in tenant.limits_for(&names) {
                 let is_open = |kind| {
@@ -278,7 +278,7 @@ impl LimitImpact {
                         Some(group) => group.counted_since(kind).is_some_and(|since| since <= *at_us),
                         None => call.quotas & CountedQuotas::bit(scope.kind, kind) != 0,
                     });
-                    let (_, sum) = self.counted.entry((limits.scope, kind)).or_insert((limits, 0));
+                    let (_, sum) = self.charged.entry((limits.scope, kind)).or_insert((limits, 0));
                     *sum = counted.map(|(_, call)| kind.units(call.charged.into())).fold(*sum, u64::saturating_add);
                 }
             }
@@ -292,7 +292,7 @@ fn refund_amounts<'a>(
     admin: &'a Admin,
     impact: &'a LimitImpact,
 ) -> impl Iterator<Item = (TenantLimits, QuotaKind, u64)> + 'a {
-    impact.counted.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
+    impact.charged.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
         let used = admin.quotas.usage(scope).into_iter().find(|quota| quota.kind == kind)?.used;
         Some((limits, kind, counted.min(used).min(i64::MAX as u64))).filter(|(.., amount)| *amount > 0)
     })
@@ -300,25 +300,25 @@ fn refund_amounts<'a>(
 
 async fn report(admin: &Admin, refund: &Repair, impact: &LimitImpact, is_repaired: bool) -> ImpactReport {
     let mut keys: Vec<_> = impact.keys.iter().collect();
-    keys.sort_by_key(|(_, key)| Reverse((key.cost_nano_usd, key.tokens, key.refused)));
+    keys.sort_by_key(|(_, key)| Reverse((key.cost_nano_usd, key.tokens, key.rejected)));
     let sum = |field: fn(&KeyTotals) -> u64| keys.iter().map(|(_, key)| field(key)).fold(0, u64::saturating_add);
-    let rejected_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
+    let rejected_keys = keys.iter().filter(|(_, key)| key.rejected > 0).count() as u64;
     let mut summary = format!(
         "This limit rejected {} from {}. Charges under this limit: {}, {} and {}.",
-        several(sum(|key| key.refused), "request"),
+        several(sum(|key| key.rejected), "request"),
         several(rejected_keys, "key"),
         several(sum(|key| key.calls), "request"),
         several(sum(|key| key.tokens), "token"),
         money(sum(|key| key.cost_nano_usd))
     );
-    if impact.repaired > 0 {
-        summary.push_str(&format!(" Already refunded: {}.", several(impact.repaired, "request")));
+    if impact.already_refunded > 0 {
+        summary.push_str(&format!(" Already refunded: {}.", several(impact.already_refunded, "request")));
     }
     let names = key_names(admin, keys.iter().take(KEYS_MAX).map(|(id, _)| **id)).await;
     let rows = keys.iter().zip(names).map(|((id, totals), name)| KeyImpact {
         key_id: hex::encode(id),
         key: name,
-        refused: totals.refused,
+        refused: totals.rejected,
         waited: totals.waited,
         wait_total_ms: totals.wait_us / 1_000,
         calls: totals.calls,
@@ -343,7 +343,7 @@ async fn report(admin: &Admin, refund: &Repair, impact: &LimitImpact, is_repaire
         summary,
         keys: rows.collect(),
         more_keys: keys.len().saturating_sub(KEYS_MAX) as u64,
-        calls_given_back_before: impact.repaired,
+        calls_given_back_before: impact.already_refunded,
         gives_back: quotas.collect(),
         is_repaired,
     }

@@ -121,7 +121,7 @@ pub(super) async fn key_info(
         "budget_reset_at": budget.as_ref().map(|(_, used)| &used.resets_at),
         "expires": key.caller.expires_at.map(rfc3339), "models": key.caller.models.iter().collect::<Vec<_>>(),
         "user_id": key.user_name, "team_id": key.team_name, "rpm_limit": limit(key.limits.rpm), "tpm_limit": limit(key.limits.tpm),
-        "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.refused_since.is_some() || key.revoked_at.is_some(),
+        "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.rejected_since.is_some() || key.revoked_at.is_some(),
         "created_at": rfc3339(key.created_at), "updated_at": rfc3339(key.updated_at), "metadata": {},
     });
     // Do not echo the `key` parameter if it may be the secret itself.
@@ -184,10 +184,10 @@ pub(super) async fn spend_logs(
     };
     let period = Period { from: start(first)?, to: start(first.max(last + 1))? };
     let only = ReportFilter { key: scope, team, ..ReportFilter::default() };
-    let rows = report(&admin, ReportSize::Sum, &[GroupBy::Day, GroupBy::Model], only, period).await?;
+    let rows = report(&admin, ReportSize::Aggregation, &[GroupBy::Day, GroupBy::Model], only, period).await?;
     let mut by_day: BTreeMap<&str, (i64, Map<String, Value>)> = BTreeMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
-        let [date, model] = &row.of[..] else { continue };
+        let [date, model] = &row.group[..] else { continue };
         let (total, models) = by_day.entry(date).or_default();
         *total = total.saturating_add(row.sum.cost_nano_usd);
         models.insert(model.clone(), (row.sum.cost_nano_usd as f64 / NANO_PER_USD).into());

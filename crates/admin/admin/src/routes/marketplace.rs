@@ -110,7 +110,7 @@ pub(super) async fn sign_up(
     let CreateMarketplaceAccountRequest { terms, email, name, id, code } = input.body().await?;
     let market = &admin.app.marketplace;
     let outcome = match (id, code) {
-        (Some(id), Some(code)) => market.verify_email(&id, &code).await.map(SignUpOutcome::Made),
+        (Some(id), Some(code)) => market.verify_email(&id, &code).await.map(SignUpOutcome::Created),
         (None, None) => market.sign_up(&terms.unwrap_or_default(), email.as_deref(), name.as_deref()).await,
         _ => {
             return Err(AdminError::invalid(
@@ -120,11 +120,11 @@ pub(super) async fn sign_up(
         }
     };
     match outcome.map_err(marketplace_error)? {
-        SignUpOutcome::WaitsForCode(id) => {
+        SignUpOutcome::AwaitingVerification(id) => {
             let pending = MarketplaceSignUp { account: false, waits_for_code: Some(id), settings: None };
             Ok(Reply::with_status(StatusCode::ACCEPTED, &pending))
         }
-        SignUpOutcome::Made(account) => {
+        SignUpOutcome::Created(account) => {
             admin.settings.target_keys.store_account(account, principal.actor.to_string()).await?;
             let MarketplaceStatus { account, settings } = current_status(&admin)?;
             Ok(Reply::ok(&MarketplaceSignUp { account, waits_for_code: None, settings: Some(settings) }))

@@ -71,7 +71,7 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
         teams: Some(teams),
         role: or_null(caller.role.map(|role| role.as_str().to_owned())),
         opens_admin_routes: Some(caller.scopes.allows(RouteGroup::Admin)),
-        makes_keys: Some(caller.user.is_some() && caller.scopes.allows(RouteGroup::Own)),
+        makes_keys: Some(caller.user.is_some() && caller.scopes.allows(RouteGroup::SelfService)),
         used: or_null(monthly_usage(&admin, &caller).await),
         limits,
         models: models(&admin, |model| caller.models.allows(model)),
@@ -117,7 +117,7 @@ fn caller_limits(
         let used = known.iter().find(|used| used.kind == kind).copied();
         let used = used.unwrap_or_else(|| admin.quotas.empty_usage(&ledger, kind));
         // Use the stored limit, because a change may not have reached the ledger yet.
-        quota_status(&QuotaUse { most: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used })
+        quota_status(&QuotaUse { limit: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used })
     });
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && row.get(limits) > 0);
     let rates = rates.map(|row| CallerLimit {

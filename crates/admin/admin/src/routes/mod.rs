@@ -119,7 +119,7 @@ pub struct Admin {
     /// The settings of the catalog that keeps prices up to date.
     price_catalogue: PriceCatalogue,
     /// Whether models can only be changed in the configuration files.
-    pub(super) models_are_of_files: bool,
+    pub(super) file_only_models: bool,
     /// The clients whose rejections have been logged.
     rejected_clients: RejectedClients,
     /// The identity providers that users sign in with.
@@ -174,7 +174,7 @@ impl Admin {
             time_rules,
             telemetry,
             price_catalogue: config.price_catalogue.clone(),
-            models_are_of_files: false,
+            file_only_models: false,
             rejected_clients: RejectedClients::default(),
             issuers: Issuers::default(),
         };
@@ -189,7 +189,7 @@ impl Admin {
     /// Sets whether model changes are rejected because all models are defined in configuration files.
     #[must_use]
     pub fn with_file_only_models(self, file_only_models: bool) -> Self {
-        Self { models_are_of_files: file_only_models, ..self }
+        Self { file_only_models, ..self }
     }
 
     /// Sets the identity providers that users sign in with.
@@ -273,7 +273,7 @@ async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next
     let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
     let is_ledger_route = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));
     if is_ledger_route && !admin.capacity.has_ledger_state() {
-        return AdminError::NothingKnown.into_response();
+        return AdminError::CommitIndexUnknown.into_response();
     }
     next.run(request).await
 }

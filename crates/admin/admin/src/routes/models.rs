@@ -50,7 +50,8 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<ModelL
     let models = models.collect();
     let aliases = aliases.collect();
     let (version, nodes) = admin.settings.models.sync_status().await;
-    let node = |NodeSyncStatus { id, has_it, why, .. }| ModelSyncStatus { id, has_them: has_it, why };
+    let node =
+        |NodeSyncStatus { id, is_applied: has_it, reason: why, .. }| ModelSyncStatus { id, has_them: has_it, why };
     let nodes = nodes.into_iter().map(node).collect();
     let problems = configured.problems.iter().map(ToString::to_string).collect();
     Ok(Reply::ok(&ModelList { version, models, aliases, nodes, problems }))
@@ -125,7 +126,13 @@ pub(super) async fn set(
     let SetModelRequest { new, over_file, untested, set, target, without_target, version } =
         input.large_body(BODY_MAX).await?;
     let version = expected_version(version, &input.head.headers)?;
-    let change = ModelChange { is_new: new.into_value_or_empty(), over_file, set, target, without_target };
+    let change = ModelChange {
+        is_new: new.into_value_or_empty(),
+        overrides_file: over_file,
+        set,
+        target,
+        remove_target: without_target,
+    };
     if change.target.as_ref().is_some_and(|target| target.get("name").and_then(Value::as_str).is_none()) {
         return Err(AdminError::invalid("target", "The target must have a `name`."));
     }
@@ -133,7 +140,8 @@ pub(super) async fn set(
     let named = change.specified_keys(&name);
     let edit = model_edits::set(name.clone(), change)?;
     let tests = if untested { Vec::new() } else { test_before_change(&admin, &principal, &name, &edit).await? };
-    commit_change(&admin, principal, ModelEdit { edit, named }, version, ("model.set", &name), detail).await?;
+    commit_change(&admin, principal, ModelEdit { edit, specified_keys: named }, version, ("model.set", &name), detail)
+        .await?;
     Ok(Reply::ok(&ModelDetails { tried: tests, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
 }
 
@@ -290,7 +298,7 @@ pub(super) async fn commit_change(
     (action, name): (&str, &str),
     detail: Value,
 ) -> Result<u64, AdminError> {
-    if admin.models_are_of_files {
+    if admin.file_only_models {
         let problem = "Models can only be changed in the configuration files, because this gateway is configured with \
             `[node] models = \"file\"`.";
         return Err(AdminError::Conflict { field: "models".to_owned(), problem: problem.to_owned() });
@@ -310,7 +318,7 @@ pub(super) async fn commit_change(
 /// Returns the audit detail of a change, without its secrets.
 fn audit_detail(change: &ModelChange) -> Value {
     redact::json(json!({
-        "new": change.is_new, "over_file": change.over_file, "set": change.set,
-        "target": change.target, "without_target": change.without_target,
+        "new": change.is_new, "over_file": change.overrides_file, "set": change.set,
+        "target": change.target, "without_target": change.remove_target,
     }))
 }

@@ -127,7 +127,7 @@ impl Report<'_> {
         let rows = move |database| async move {
             usage_report(&database, &by, &ReportFilter::default(), period, &calendar).await.map_err(to_store_error)
         };
-        self.admin.identity.report(ReportSize::Sum, rows).await
+        self.admin.identity.report(ReportSize::Aggregation, rows).await
     }
 
     async fn write(&self) -> Result<(), Failure> {

@@ -41,7 +41,7 @@ pub(super) async fn list(State(admin): State<Admin>, principal: AdminPrincipal, 
     let keys = personal_keys(&admin, &principal).await?;
     let is_visible = |key: &&Key| credential.is_interactive_sign_in() || key.caller.team == credential.caller.team;
     let keys = keys.iter().filter(is_visible).map(keys::view).collect();
-    Ok(Reply::ok(&PersonalKeyList { keys, most: team.map_or(0, |team| team.members.most) }))
+    Ok(Reply::ok(&PersonalKeyList { keys, most: team.map_or(0, |team| team.members.max_keys) }))
 }
 
 pub(super) async fn create(
@@ -60,7 +60,7 @@ pub(super) async fn create(
         )
     })?;
     let count = personal_keys(&admin, &principal).await?.len() as u64;
-    let keys_max = team.members.most;
+    let keys_max = team.members.max_keys;
     if count >= keys_max {
         let problem = match keys_max {
             0 => format!(
@@ -119,7 +119,7 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
 
 /// Completes the checks that must see the new key, because several requests can create keys concurrently.
 async fn activate(admin: &Admin, principal: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
-    let keys_max = team.members.most;
+    let keys_max = team.members.max_keys;
     if personal_keys(admin, principal).await?.len() as u64 > keys_max {
         return Err(AdminError::Forbidden(format!(
             "Team \"{}\" allows {} per member, and another key was created at the same time. Create keys one at a \
@@ -149,7 +149,7 @@ pub(super) async fn rotate(
     let default_priority = Priority(admin.default_priority);
     principal.authorize(Action::RotateOwnKey(&key, default_priority))?;
     let rotation = Rotation::read(&principal, &hex::encode(key.caller.key_id), input).await?;
-    if let Some(response) = keys::replay_response(&admin, rotation.once.as_ref()).await? {
+    if let Some(response) = keys::replay_response(&admin, rotation.idempotency.as_ref()).await? {
         return Ok(response);
     }
     let credential = principal.own_key()?;

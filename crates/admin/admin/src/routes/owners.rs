@@ -125,7 +125,10 @@ async fn list_page(
     let unknown = || AdminError::invalid("after", "must be the `next` value from the previous page of results");
     let after = after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?;
     let part = find.unwrap_or_default();
-    let page = admin.identity.owners(kind, ListPage { after, part, team: principal.team()?, user: None }).await?;
+    let page = admin
+        .identity
+        .owners(kind, ListPage { after, name_contains: part, team: principal.team()?, user: None })
+        .await?;
     let next = (page.len() == PAGE_SIZE as usize).then(|| page.last().map(|last| hex::encode(last.scope.id))).flatten();
     let with_quota = |owner: Owner| {
         let fullest =

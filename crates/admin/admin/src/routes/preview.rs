@@ -48,26 +48,26 @@ pub(super) async fn preview(
     let team = principal.team()?;
     let mut changes = Changes {
         admin: &admin,
-        who: &principal,
-        today: &current,
+        principal: &principal,
+        current_limits: &current,
         scenario: Scenario::default(),
-        left_out: Vec::new(),
+        ignored_fields: Vec::new(),
     };
     for PreviewChange { method, path, body } in requested {
         changes.add(&method, &path, body.unwrap_or_default()).await?;
     }
     let scenarios = [Scenario::default(), changes.scenario];
-    let ignored_fields = changes.left_out;
+    let ignored_fields = changes.ignored_fields;
     let outcome = admin.replays.run(&current, &scenarios, (time.clone(), requests_max)).await?;
     let mut keys = compare_runs(&outcome, team);
     // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.depends_on_estimates()) {
         let extremes = [EstimateBias::Shorter, EstimateBias::Longer]
-            .map(|estimate_bias| Scenario { guesses: estimate_bias, ..scenarios[1].clone() });
+            .map(|estimate_bias| Scenario { estimate_bias, ..scenarios[1].clone() });
         let again = admin.replays.run(&current, &extremes, (time, requests_max)).await?;
         let mut again: BTreeMap<_, _> = compare_runs(&again, team).into_iter().collect();
         for (id, key) in &mut keys {
-            key.at_extremes = again.remove(id).map(|both| [both.today, both.changed]);
+            key.at_extremes = again.remove(id).map(|both| [both.baseline, both.changed]);
         }
     }
     let names = key_names(&admin, keys.iter().map(|(id, _)| *id)).await;
@@ -79,7 +79,7 @@ pub(super) async fn preview(
         comparison: key.view(),
     });
     let is_touched =
-        |stream: &Stream| (team.is_none() || stream.who.team == team) && affects_stream(&scenarios[1], stream);
+        |stream: &Stream| (team.is_none() || stream.caller.team == team) && affects_stream(&scenarios[1], stream);
     let streams = outcome.recorded.streams.iter().zip(&outcome.recorded.tallies);
     let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
     let mut notes = uncertainty_notes(&named, &ignored_fields);
@@ -137,7 +137,7 @@ fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
     !scenario.rules.is_empty()
         || !scenario.profiles.is_empty()
         || scenario.pools.keys().any(|label| is_of_pool(label))
-        || stream.who.scopes().any(|scope| scenario.tenants.contains_key(&scope))
+        || stream.caller.scopes().any(|scope| scenario.tenants.contains_key(&scope))
 }
 
 /// Returns a note that lists the keys for which the replay under the current limits does not match what happened.
@@ -158,17 +158,17 @@ pub(super) fn assumption_notes(outcome: &Outcome, current: &CurrentLimits, scena
     let mut notes = Vec::new();
     for (count, template) in [
         (
-            recorded.guessed,
+            recorded.estimated,
             "For {} that got no response, the response size is estimated from other requests with the same key and \
              model. Each retry counts as a separate request.",
         ),
         (
-            recorded.guessed_blindly,
+            recorded.estimated_without_samples,
             "For {}, the model had no earlier responses to estimate from. The preview assumes that each one uses all \
              of its reserved tokens and takes one second.",
         ),
         (
-            recorded.refused_otherwise,
+            recorded.other_rejections,
             "The preview excludes {} rejected for other reasons, such as invalid input, a session limit, a guardrail \
              or an error.",
         ),

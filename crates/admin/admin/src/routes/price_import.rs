@@ -39,7 +39,8 @@ pub(super) async fn import(
             ));
         }
     }
-    let changes = put(&admin, catalog, ImportOptions { replace, dry_run, held: None }, &principal.actor).await?;
+    let changes =
+        put(&admin, catalog, ImportOptions { replace, dry_run, change_percent_max: None }, &principal.actor).await?;
     Ok(Reply::ok(&PriceImport { changes, dry_run }))
 }
 
@@ -51,7 +52,7 @@ pub(super) struct ImportOptions {
     /// Whether to report the changes without applying them.
     pub(super) dry_run: bool,
     /// The largest change, in percent, that is applied. A price that would change by more is kept.
-    pub(super) held: Option<u64>,
+    pub(super) change_percent_max: Option<u64>,
 }
 
 /// Sets the prices that differ, and returns the outcome for each price.
@@ -76,7 +77,9 @@ pub(super) async fn put(
             None => "new",
             Some(before) if before.price == *price => "unchanged",
             Some(before) if !before.is_imported && !options.replace => "kept",
-            Some(before) if options.held.is_some_and(|percent| differs_by_over(&before.price, price, percent)) => {
+            Some(before)
+                if options.change_percent_max.is_some_and(|percent| differs_by_over(&before.price, price, percent)) =>
+            {
                 "held"
             }
             Some(_) => "changed",

@@ -81,7 +81,8 @@ async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<PriceC
     let selected = tokio::task::spawn_blocking(move || Selection::for_served(&Catalogue::parse(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
     let selected = selected.map_err(|error| AdminError::Unavailable(format!("a valid price catalog ({error})")))?;
-    let options = ImportOptions { held: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
+    let options =
+        ImportOptions { change_percent_max: (!accept).then_some(APPROVAL_PERCENT), ..ImportOptions::default() };
     let changes = put(admin, selected.prices, options, actor).await?;
     let held = changes.iter().filter(|change| change.change == "held");
     admin.app.set_notices(FINDING, held.map(approval_notice).collect());

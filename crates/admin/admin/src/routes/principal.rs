@@ -97,7 +97,7 @@ impl AdminPrincipal {
                 let is_allowed = self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && is_lesser_role;
                 require(is_allowed, "Only a root_admin can grant the scope `admin` to this key.")
             }
-            Action::GrantScope(RouteGroup::Own, _) => require(
+            Action::GrantScope(RouteGroup::SelfService, _) => require(
                 self.role.is_admin(),
                 "Only an admin can grant the scope `own`, because it lets a key manage its user's other keys.",
             ),
@@ -110,7 +110,7 @@ impl AdminPrincipal {
                 "An admin set restrictions on this sign-in key. Suspend it, or ask an admin to revoke it.",
             ),
             Action::ReissueKey(key, default_priority) => {
-                let acts_as_user = key.caller.scopes.allows(RouteGroup::Own);
+                let acts_as_user = key.caller.scopes.allows(RouteGroup::SelfService);
                 let is_within_team = key.owner_is_member && !acts_as_user && !key.exceeds_team(default_priority);
                 let message = "This key has access that you are not allowed to grant (its models, priority, scopes or \
                      user). Ask an admin to rotate or reassign it.";
@@ -136,7 +136,7 @@ impl AdminPrincipal {
 
     fn check_route(&self, access: &Access) -> Result<(), AdminError> {
         let has_own_scope =
-            || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::Own));
+            || self.caller.as_ref().is_some_and(|key| key.user.is_some() && key.scopes.allows(RouteGroup::SelfService));
         match access {
             Access::Public | Access::AnyKey => Ok(()),
             Access::OwnScope => require(

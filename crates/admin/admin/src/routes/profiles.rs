@@ -44,7 +44,7 @@ pub(super) async fn remove(
 }
 
 fn view(profile: Profile) -> LimitProfile {
-    let Profile { name, limits, allowed_ips, version, had_by: [keys, users, teams] } = profile;
+    let Profile { name, limits, allowed_ips, version, use_counts: [keys, users, teams] } = profile;
     LimitProfile {
         name,
         allowed_ips: allowed_ips.to_strings(),

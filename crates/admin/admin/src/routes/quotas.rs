@@ -268,7 +268,7 @@ pub(super) async fn scope_quotas(admin: &Admin, tenant: &Tenant) -> ScopeQuotas 
     let extras = admin.identity.quota_increases(tenant.scope).await.unwrap_or_default();
     let ledger = tenant.limits.tenant(tenant.scope, tenant.version);
     let with_extra = |used: &QuotaUse| {
-        let extra = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.most);
+        let extra = extras.iter().find(|extra| extra.quota == used.kind && extra.raised_to == used.limit);
         let extra = extra.map(|extra| QuotaExtra { amount: extra.amount, until: rfc3339(extra.ends_at) });
         QuotaStatus { extra, ..quota_status(used) }
     };
@@ -307,7 +307,7 @@ fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
     let uses = tenant.quotas.iter().map(|(kind, limit)| {
         let used = known.iter().find(|used| used.kind == kind).copied();
         QuotaUse {
-            most: limit.most,
+            limit: limit.most,
             soft: limit.soft,
             ..used.unwrap_or_else(|| admin.quotas.empty_usage(tenant, kind))
         }
@@ -321,13 +321,13 @@ pub(super) fn quota_status(used: &QuotaUse) -> QuotaStatus {
     let time_after = |wait_us: u64| rfc3339(now.saturating_add(wait_us));
     QuotaStatus {
         quota: quota_name(used.kind).to_owned(),
-        limit: used.most,
+        limit: used.limit,
         soft: used.soft,
         used: used.used,
         pending: used.pending,
-        left: used.most.saturating_sub(used.used.saturating_add(used.pending)).min(LIMIT_MAX),
+        left: used.limit.saturating_sub(used.used.saturating_add(used.pending)).min(LIMIT_MAX),
         window: used.window,
-        used_before: used.used_before,
+        used_before: used.previous_used,
         resets_at: used.resets_in_us.map(time_after),
         spent_at_this_pace: exhausted_in_us(used, now).map(time_after),
         models: None,

@@ -70,7 +70,7 @@ pub(super) async fn guarantee(
     match admin.capacity.propose(Op::Replicas { pool: pool.clone(), change: ReplicaChange::Guarantee(wanted) }).await? {
         Some(LedgerOutcome::Done) => Ok(Reply::ok(&view(&admin, &pool).await)),
         Some(LedgerOutcome::Short) => Err(guarantee_error(&admin, &pool, &wanted)),
-        _ => Err(AdminError::Unknown(format!(
+        _ => Err(AdminError::NotFoundWithMessage(format!(
             "The team has no matching share or booking for model \"{pool}\". Run `gateway model replica list` to see \
              all shares and bookings."
         ))),
@@ -81,7 +81,7 @@ pub(super) async fn guarantee(
 fn label(admin: &Admin, model: &str) -> Result<Arc<str>, AdminError> {
     let found = admin.app.pools.find(model).ok_or_else(|| AdminError::not_found("model", model))?;
     let none = || {
-        AdminError::Unknown(format!(
+        AdminError::NotFoundWithMessage(format!(
             "Model \"{model}\" has no replicas. To enable replica discovery, set `replicas.find` in the model's \
              configuration."
         ))

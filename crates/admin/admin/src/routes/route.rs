@@ -51,7 +51,7 @@ pub(super) struct Route {
     /// The rule of a route outside the admin API, whose path is absolute.
     user_access: Option<Access>,
     /// The roles that can use the route in addition to admins with `role`.
-    also: &'static [Role],
+    extra_roles: &'static [Role],
     /// The endpoint's types. Routes that implement an outside protocol, such as OAuth, have none.
     pub(super) contract: Option<Contract>,
     pub(super) audit: AuditRule,
@@ -64,11 +64,11 @@ pub(super) struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AuditRule {
     /// The change writes its own audit entry in its transaction.
-    ByItself,
+    InHandler,
     /// The route is not audited, because it changes nothing.
     Never,
     /// An audit entry is written after the change, under this action name or else under the route's method and path.
-    After(Option<&'static str>),
+    AfterChange(Option<&'static str>),
 }
 
 fn route(method: &'static str, path: &'static str, summary: &'static str, handler: MethodRouter<Admin>) -> Route {
@@ -79,9 +79,9 @@ fn route(method: &'static str, path: &'static str, summary: &'static str, handle
         summary,
         role,
         user_access: None,
-        also: &[],
+        extra_roles: &[],
         contract: None,
-        audit: AuditRule::After(None),
+        audit: AuditRule::AfterChange(None),
         is_secret: false,
         handler,
     }
@@ -160,17 +160,17 @@ impl Route {
 
     /// Allows team leads to use the route within their own team.
     pub(super) fn for_lead(self) -> Self {
-        Self { also: &[Role::TeamLead], ..self }
+        Self { extra_roles: &[Role::TeamLead], ..self }
     }
 
     /// Allows the finance role to use the route, which is about spend and not about managing users or keys.
     pub(super) fn for_finance(self) -> Self {
-        Self { also: &[Role::Finance], ..self }
+        Self { extra_roles: &[Role::Finance], ..self }
     }
 
     /// Allows both the finance role and, within their own team, team leads to use the route.
     pub(super) fn for_lead_and_finance(self) -> Self {
-        Self { also: &[Role::TeamLead, Role::Finance], ..self }
+        Self { extra_roles: &[Role::TeamLead, Role::Finance], ..self }
     }
 
     /// Returns all roles that can use the route.
@@ -180,14 +180,14 @@ impl Route {
             Role::RootAdmin => true,
             Role::GatewayAdmin => self.role == Role::GatewayAdmin,
             Role::Auditor => is_readable,
-            other => self.also.contains(other),
+            other => self.extra_roles.contains(other),
         };
         Role::ALL.into_iter().filter(is_allowed).collect()
     }
 
     /// Marks the route as writing its own audit entry.
     pub(super) fn self_audited(self) -> Self {
-        Self { audit: AuditRule::ByItself, ..self }
+        Self { audit: AuditRule::InHandler, ..self }
     }
 
     /// Marks the route as read-only, so that it is not audited.
@@ -197,7 +197,7 @@ impl Route {
 
     /// Sets the action name under which the route's changes are audited.
     pub(super) fn audit_as(self, action: &'static str) -> Self {
-        Self { audit: AuditRule::After(Some(action)), ..self }
+        Self { audit: AuditRule::AfterChange(Some(action)), ..self }
     }
 
     /// Omits the request body from the audit log.
@@ -207,7 +207,7 @@ impl Route {
 
     /// Returns the audit description for the route, or `None` if the router does not audit it.
     pub(super) fn audit_action(&self, admin: &Admin) -> Option<AuditAction> {
-        let AuditRule::After(action) = self.audit else { return None };
+        let AuditRule::AfterChange(action) = self.audit else { return None };
         let action = action.map_or_else(|| format!("{} {}", self.method, self.path), str::to_owned);
         let kind = self.path.trim_start_matches('/').split('/').next()?.trim_end_matches('s');
         (self.method != "get").then(|| AuditAction {

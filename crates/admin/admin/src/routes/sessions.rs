@@ -85,7 +85,7 @@ fn check_extension(session: &SessionView, tokens: Option<u64>, cost: Option<u64>
             ));
         }
     }
-    if session.spent && tokens.or(cost).is_none() {
+    if session.exhausted && tokens.or(cost).is_none() {
         return Err(AdminError::invalid(
             "budget_nano_usd",
             "This session has exhausted its budget. To resume it, add to its budget with `budget_nano_usd` (CLI: \
@@ -167,7 +167,7 @@ fn view(session: &SessionView, names: &HashMap<Scope, String>) -> AgentSession {
             left: quota.limit.most.saturating_sub(quota.used).saturating_sub(quota.pending),
         })
     };
-    let state = match (session.stopped, session.spent) {
+    let state = match (session.stopped, session.exhausted) {
         (true, _) => "stopped",
         (false, true) => "spent",
         (false, false) => "open",
@@ -183,7 +183,7 @@ fn view(session: &SessionView, names: &HashMap<Scope, String>) -> AgentSession {
         concurrency: value_or_null(session.limits.concurrent),
         budget_nano_usd: value_or_null(quota(QuotaWindow::Total.budget())),
         tokens: value_or_null(quota(QuotaWindow::Total.tokens())),
-        began_at: value_or_null((session.begun_wall_us > 0).then(|| rfc3339(session.begun_wall_us))),
+        began_at: value_or_null((session.started_wall_us > 0).then(|| rfc3339(session.started_wall_us))),
         last_request_on: value_or_null(rfc3339(session.last_day.saturating_mul(DAY_US)).get(..10).map(str::to_owned)),
     }
 }

@@ -29,14 +29,14 @@ pub(super) async fn complete(State(admin): State<Admin>, mut input: BodyInput<Si
     admin.require_upgrade("SSO")?;
     let done = admin.issuers.complete_sign_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
     let done = done.map_err(|error| match error {
-        SignInError::Unknown(_) => AdminError::invalid("issuer", error.to_string()),
-        SignInError::Refused { .. } => AdminError::Forbidden(error.to_string()),
+        SignInError::UnknownIssuer(_) => AdminError::invalid("issuer", error.to_string()),
+        SignInError::Rejected { .. } => AdminError::Forbidden(error.to_string()),
     })?;
     let is_upgraded = done.key_expiry.0.is_none() && admin.identity.is_upgraded_install().await?;
     let days = Some(done.key_expiry.days(is_upgraded)).filter(|days| *days > 0);
     let keys_expire_at =
-        days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.ends_at));
-    let (user, secret) = admin.identity.sign_in(&done.vouched, done.ends_at, keys_expire_at).await?;
+        days.map(|days| cluster_wall_us().saturating_add(days.saturating_mul(DAY_US)).max(done.expires_at));
+    let (user, secret) = admin.identity.sign_in(&done.identity, done.expires_at, keys_expire_at).await?;
     let teams: Vec<String> =
         admin.identity.user_teams(user.scope.id).await?.into_iter().map(|(_, name)| name).collect();
     let session = SsoSession {
@@ -45,7 +45,7 @@ pub(super) async fn complete(State(admin): State<Admin>, mut input: BodyInput<Si
         team: user.team_name,
         teams,
         role: user.role.as_str().to_owned(),
-        ends_at: rfc3339(done.ends_at),
+        ends_at: rfc3339(done.expires_at),
     };
     Ok(Reply::with_status(StatusCode::CREATED, &session))
 }
@@ -84,7 +84,7 @@ pub(super) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcom
                     .lookup(secret)
                     .await
                     .map_err(|_| AdminError::Unavailable("the database".to_owned()))?;
-                let expires_at = caller.expires_at.filter(|_| caller.scopes.allows(RouteGroup::Own));
+                let expires_at = caller.expires_at.filter(|_| caller.scopes.allows(RouteGroup::SelfService));
                 admin
                     .keys
                     .revoke(vec![ledger::model::Credential::Hash(hash.0)], Some(expires_at.ok_or_else(not_a_sign_in)?))

@@ -27,7 +27,13 @@ pub(super) async fn set(
     change(
         &admin,
         &principal,
-        TargetKeyChange { target, key: Some(key), only, untested, by: principal.actor.to_string() },
+        TargetKeyChange {
+            target,
+            key: Some(key),
+            only_this_target: only,
+            skip_test: untested,
+            by: principal.actor.to_string(),
+        },
     )
     .await
 }
@@ -39,8 +45,18 @@ pub(super) async fn unset(
     input: Input<TargetKeyOptions>,
 ) -> Outcome<TargetKeyOutcome> {
     let TargetKeyOptions { only, untested } = input.query()?;
-    change(&admin, &principal, TargetKeyChange { target, key: None, only, untested, by: principal.actor.to_string() })
-        .await
+    change(
+        &admin,
+        &principal,
+        TargetKeyChange {
+            target,
+            key: None,
+            only_this_target: only,
+            skip_test: untested,
+            by: principal.actor.to_string(),
+        },
+    )
+    .await
 }
 
 async fn change(admin: &Admin, principal: &AdminPrincipal, change: TargetKeyChange) -> Outcome<TargetKeyOutcome> {

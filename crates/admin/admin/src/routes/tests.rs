@@ -58,7 +58,7 @@ impl Fixture {
         let group = Group::start(settings, Replica::new()).await.unwrap();
         let journal = Journal::open(&dir.path().join("journal"), &JournalOptions::default()).unwrap();
         let options = Options::from_config(&config);
-        let options = Options { node: NodeId(1), life: 1, data_dir: dir.path().to_owned(), ..options };
+        let options = Options { node: NodeId(1), start_number: 1, data_dir: dir.path().to_owned(), ..options };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await.unwrap();
         let capacity = Arc::new(Capacity::new(ledger));
         let prices = Arc::new(PriceBook::from_configured(config.prices.clone()));
@@ -68,13 +68,13 @@ impl Fixture {
             admission,
             identity: identity.clone(),
             journal,
-            board: capacity.clone(),
+            limit_status: capacity.clone(),
             circuits: capacity.circuits(&config.circuit),
-            uploads: dir.path().to_owned(),
-            answers: ResponseStoreHandle::disabled(),
+            upload_dir: dir.path().to_owned(),
+            response_store: ResponseStoreHandle::disabled(),
             prices: prices.clone(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::duplicate_instances::DuplicateInstances::default(),
+            duplicates: engine::duplicate_instances::DuplicateInstances::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();
@@ -137,9 +137,9 @@ impl Fixture {
                 streamed: false,
                 latency_us: 1,
                 wait_us: 0,
-                findings: (number == 1).then(|| "email=redact:2".into()),
-                billed: None,
-                id_at_provider: (number == 1).then(|| "=theirs".into()),
+                guardrail_matches: (number == 1).then(|| "email=redact:2".into()),
+                billing_details: None,
+                provider_request_id: (number == 1).then(|| "=theirs".into()),
             };
             journal.record_intent(intent).unwrap().settle(&settled).unwrap();
         }

@@ -116,7 +116,7 @@ pub(super) async fn list_attempts(
         .report(ReportSize::Page, move |database| async move { Ok(request_attempts(&database, &id).await?) });
     let rows = found.await?;
     if rows.is_empty() {
-        return Err(AdminError::Unknown(missing));
+        return Err(AdminError::NotFoundWithMessage(missing));
     }
     Ok(Reply::ok(&RequestUsage { calls: with_key_names(&admin, rows).await }))
 }

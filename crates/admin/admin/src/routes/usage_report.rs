@@ -23,9 +23,9 @@ pub(super) fn as_json(by: &[GroupBy], rows: &[ReportRow]) -> Vec<UsageGroup> {
 
 fn group(by: &[GroupBy], row: &ReportRow) -> UsageGroup {
     let index = |dimension: GroupBy| by.iter().position(|by| *by == dimension);
-    let id = |dimension| index(dimension).map(|index| row.of[index].clone());
+    let id = |dimension| index(dimension).map(|index| row.group[index].clone());
     let label =
-        |dimension| index(dimension).map(|index| group_label(dimension, &row.of[index], row.names[index].as_ref()));
+        |dimension| index(dimension).map(|index| group_label(dimension, &row.group[index], row.names[index].as_ref()));
     UsageGroup {
         of: None,
         name: Patch::Keep,
@@ -103,7 +103,7 @@ pub(super) fn as_csv(by: &[GroupBy], rows: &[ReportRow]) -> String {
     let names: Vec<&str> = by.iter().map(|by| by.as_str()).collect();
     let mut csv = CsvWriter::new(Some(&format!("{},{COLUMNS}", names.join(","))));
     for row in rows {
-        let groups = by.iter().zip(&row.of).zip(&row.names);
+        let groups = by.iter().zip(&row.group).zip(&row.names);
         let labels: Vec<String> = groups.map(|((by, id), name)| group_label(*by, id, name.as_ref())).collect();
         csv.write_row(labels.iter().map(|label| Cell::Text(label)).chain(sum_cells(&row.sum)));
     }
@@ -143,7 +143,7 @@ pub(super) fn sum_cells(sum: &UsageSum) -> [Cell<'_>; 13] {
 pub(super) fn to_store_error(error: SummaryError) -> StoreError {
     match error {
         SummaryError::Database(error) => error.into(),
-        SummaryError::OnlySum | SummaryError::TooLong => {
+        SummaryError::RecordsDeleted | SummaryError::TooManyRows => {
             StoreError::Invalid { field: "from or to", problem: error.to_string() }
         }
     }

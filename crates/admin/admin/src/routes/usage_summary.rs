@@ -54,7 +54,7 @@ pub(super) async fn summarize(
         return Err(AdminError::invalid("by", "must not list the same grouping twice"));
     }
     let groupings = by.clone();
-    let rows = admin.identity.report(ReportSize::Sum, move |database| async move {
+    let rows = admin.identity.report(ReportSize::Aggregation, move |database| async move {
         usage_report(&database, &groupings, &filter, period, &calendar).await.map_err(to_store_error)
     });
     let rows = rows.await?;
@@ -66,7 +66,7 @@ pub(super) async fn summarize(
     }
     let sums = if by.len() == 1 {
         let sums = rows.into_iter().map(|mut row| UsageSum {
-            of: row.of.pop().unwrap_or_default(),
+            of: row.group.pop().unwrap_or_default(),
             name: row.names.pop().flatten(),
             ..row.sum
         });
@@ -81,7 +81,7 @@ pub(super) async fn summarize(
 /// Returns an unfiltered report with one grouping.
 async fn summarize_by(admin: &Admin, by: GroupBy, period: Period, is_csv: bool) -> Outcome<UsageSummary> {
     let calendar = admin.quotas.calendar.clone();
-    let sums = admin.identity.report(ReportSize::Sum, move |database| async move {
+    let sums = admin.identity.report(ReportSize::Aggregation, move |database| async move {
         usage_sums(&database, by, period, &calendar).await.map_err(to_store_error)
     });
     let sums = sums.await?;

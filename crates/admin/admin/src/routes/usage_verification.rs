@@ -11,7 +11,7 @@ use store::usage::{Difference, Gap, compare, gaps};
 /// Temporary differences are expected while requests are running or records are in transit.
 pub(super) async fn verify(State(admin): State<Admin>, _: Input) -> Outcome<UsageVerification> {
     let quotas = admin.quotas.clone();
-    let found = admin.identity.report(ReportSize::Sum, move |database| async move {
+    let found = admin.identity.report(ReportSize::Aggregation, move |database| async move {
         let comparison = compare(&database, quotas.windows(), || quotas.totals()).await?;
         Ok((comparison, gaps(&database).await?))
     });

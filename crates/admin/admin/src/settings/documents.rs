@@ -61,7 +61,7 @@ pub(crate) struct DocumentRef {
     /// The SHA-256 hash of the document.
     pub hash: Hash,
     /// Whether a node that lacks the document must stop using the previous version.
-    pub acts: bool,
+    pub is_required: bool,
 }
 
 /// A type of document, and the component that applies such documents on this node.
@@ -100,7 +100,7 @@ pub(crate) struct NextDocument {
     /// The text of the document.
     pub body: String,
     /// Whether a node that lacks the document must stop using the previous version, as in [`DocumentRef`].
-    pub acts: bool,
+    pub is_required: bool,
 }
 
 /// The state from which a change starts.
@@ -128,16 +128,16 @@ pub(crate) struct DocumentsInner<K> {
     /// The documents on disk. The lock is held while the file is written, so only threads that may block can take it.
     store: Mutex<Store>,
     /// A lock that serializes the changes started on this node.
-    changing: tokio::sync::Mutex<()>,
+    change_lock: tokio::sync::Mutex<()>,
 }
 
 /// A node's status with respect to the document that the ledger refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SyncStatus {
     /// The document is in effect on this node.
-    Holds,
+    Applied,
     /// The node does not have the document.
-    Lacks,
+    Missing,
     /// The document on the node's disk is newer than the node's copy of the ledger.
     Ahead,
     /// The node's build cannot use the document.
@@ -155,7 +155,7 @@ impl<K: Kind> Documents<K> {
     pub(crate) async fn open(kind: K, leader: Leader, data_dir: &Path) -> Self {
         let store = Store::open(data_dir.join(K::FILE), K::DESCRIPTION, K::FALLBACK_NOTE);
         let documents =
-            Self(Arc::new(DocumentsInner { kind, leader, store: Mutex::new(store), changing: Default::default() }));
+            Self(Arc::new(DocumentsInner { kind, leader, store: Mutex::new(store), change_lock: Default::default() }));
         documents
             .with_store(|shared, store| store.documents().active().is_some_and(|written| shared.apply(written)))
             .await;
@@ -197,17 +197,17 @@ impl<K: Kind> Documents<K> {
             let number = K::version(&changes.borrow_and_update());
             let status = self.sync_once().await;
             match status {
-                SyncStatus::Holds => reporter.success(),
+                SyncStatus::Applied => reporter.success(),
                 SyncStatus::Ahead => reporter.skip(),
-                SyncStatus::Lacks | SyncStatus::Unusable => {
+                SyncStatus::Missing | SyncStatus::Unusable => {
                     reporter.failure(&"this node does not have the latest version of the settings")
                 }
             }
-            if let Some(settled) = settled.take_if(|_| status != SyncStatus::Lacks) {
+            if let Some(settled) = settled.take_if(|_| status != SyncStatus::Missing) {
                 // Startup may have stopped waiting.
                 let _ = settled.send(());
             }
-            let wait = if status == SyncStatus::Lacks { RETRY_DELAY } else { POLL_INTERVAL };
+            let wait = if status == SyncStatus::Missing { RETRY_DELAY } else { POLL_INTERVAL };
             let changed = changes.wait_for(|versions| K::version(versions) != number);
             // A closed channel means that Raft has stopped, and the node is shutting down.
             if tokio::time::timeout(wait, changed).await.is_ok_and(|changed| changed.is_err()) {
@@ -220,7 +220,7 @@ impl<K: Kind> Documents<K> {
     /// the other nodes.
     async fn sync_once(&self) -> SyncStatus {
         let status = self.apply_stored().await;
-        if status != SyncStatus::Lacks {
+        if status != SyncStatus::Missing {
             return status;
         }
         let wanted = self.0.current_ref().hash;
@@ -231,7 +231,7 @@ impl<K: Kind> Documents<K> {
         // Use the first response that contains the document, because another node may be unreachable.
         let mut responses = self.query_peers(&message, TRANSFER_TIMEOUT);
         while let Some((node, response)) = responses.next().await {
-            let given = response.map(|response| response.given).unwrap_or_default();
+            let given = response.map(|response| response.updates).unwrap_or_default();
             if given.is_empty() {
                 continue;
             }
@@ -313,7 +313,7 @@ impl<K: Kind> Documents<K> {
 
     /// Catches up with the cluster, and returns whether the latest document is then in effect on this node.
     pub(crate) async fn catch_up(&self) -> bool {
-        self.0.leader.catch_up().await && self.sync_once().await == SyncStatus::Holds
+        self.0.leader.catch_up().await && self.sync_once().await == SyncStatus::Applied
     }
 
     /// Replicates the document that `edit` returns, if any, to all nodes. Returns whether there was a new document.
@@ -325,7 +325,7 @@ impl<K: Kind> Documents<K> {
         precheck: impl FnOnce(&State) -> Result<(), AdminError>,
         edit: impl FnOnce(CurrentDocument) -> Result<Option<NextDocument>, AdminError> + Send + 'static,
     ) -> Result<bool, AdminError> {
-        let _one = self.0.changing.lock().await;
+        let _one = self.0.change_lock.lock().await;
         if !self.0.leader.catch_up().await {
             return Err(AdminError::Unavailable("a majority of the group".to_owned()));
         }
@@ -343,10 +343,12 @@ impl<K: Kind> Documents<K> {
         // The edit can be slow, so it runs on a blocking thread.
         let edited = self.with_store(move |_, store| {
             let body = store.documents().active().map(|written| written.body.clone());
-            let is_lost = status == SyncStatus::Lacks;
+            let is_lost = status == SyncStatus::Missing;
             edit(CurrentDocument { number, body: body.filter(|_| !is_lost && number > 1), is_lost })
         });
-        let Some(NextDocument { body, acts }) = edited.await.ok_or(AdminError::Internal)?? else { return Ok(false) };
+        let Some(NextDocument { body, is_required: acts }) = edited.await.ok_or(AdminError::Internal)?? else {
+            return Ok(false);
+        };
         if body.len() > BYTES_MAX {
             let problem = format!("The {} cannot exceed {} MB in total.", K::DESCRIPTION, BYTES_MAX >> 20);
             return Err(AdminError::invalid("body", problem));
@@ -354,7 +356,7 @@ impl<K: Kind> Documents<K> {
         let written =
             VersionedDocument { version: Version { number, node: self.0.leader.group().identity().node_id }, body };
         let hash = written.hash();
-        let outcome = self.commit(written, DocumentRef { number, hash, acts }, by).await;
+        let outcome = self.commit(written, DocumentRef { number, hash, is_required: acts }, by).await;
         if let Err(error) = outcome {
             // If the outcome is unknown, other nodes may still request the document from this node.
             if !matches!(error, AdminError::Indeterminate(_)) {
@@ -376,7 +378,7 @@ impl<K: Kind> Documents<K> {
             AdminError::Internal
         })?;
         let timeout = PEER_TIMEOUT + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
-        let message = SettingsMessage { given: vec![given], ..SettingsMessage::default() };
+        let message = SettingsMessage { updates: vec![given], ..SettingsMessage::default() };
         let others: Vec<PeerResponse> = self.query_peers(&message, timeout).collect().await;
         let group = self.0.leader.group();
         let own_id = group.identity().node_id;
@@ -411,7 +413,7 @@ impl<K: Kind> Documents<K> {
     /// Waits until every reachable node has applied the latest document, for at most `APPLY_TIMEOUT`.
     async fn wait_until_applied(&self) {
         let until = async {
-            while self.sync_status().await.1.iter().any(|node| node.answers && !node.has_it) {
+            while self.sync_status().await.1.iter().any(|node| node.is_reachable && !node.is_applied) {
                 tokio::time::sleep(APPLY_POLL_INTERVAL).await;
             }
         };
@@ -423,10 +425,10 @@ impl<K: Kind> Documents<K> {
     pub(crate) fn handle_message(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let response = self.with_store(move |_, store| {
-                store_received::<K>(store, message.given)?;
+                store_received::<K>(store, message.updates)?;
                 let stored = store.documents();
                 Ok(SettingsMessage {
-                    given: peer_messages::requested_documents(K::PREFIX, stored, &message.known),
+                    updates: peer_messages::requested_documents(K::PREFIX, stored, &message.known),
                     known: peer_messages::inventory(K::PREFIX, stored),
                 })
             });
@@ -446,28 +448,28 @@ impl<K: Kind> DocumentsInner<K> {
         let reference = self.current_ref();
         let stored = store.documents();
         if reference.number == 0 {
-            return SyncStatus::Holds;
+            return SyncStatus::Applied;
         }
         let Some(written) = stored.documents.get(&reference.hash).cloned() else {
             if stored.active().is_some_and(|present| present.version.number > reference.number) {
                 return SyncStatus::Ahead;
             }
-            self.kind.set_behind(reference.acts);
-            return SyncStatus::Lacks;
+            self.kind.set_behind(reference.is_required);
+            return SyncStatus::Missing;
         };
-        if stored.in_force == Some(reference.hash) && self.kind.active_version() == Some(reference.number) {
+        if stored.active_hash == Some(reference.hash) && self.kind.active_version() == Some(reference.number) {
             self.kind.set_behind(false);
-            return SyncStatus::Holds;
+            return SyncStatus::Applied;
         }
         if !self.apply(&written) {
-            self.kind.set_behind(reference.acts);
+            self.kind.set_behind(reference.is_required);
             return SyncStatus::Unusable;
         }
         if let Err(cause) = store.activate(reference.hash) {
             tracing::error!(%cause, what = K::DESCRIPTION, "applied the cluster's settings but failed to write them to disk; \
                 this node will fetch them again after a restart");
         }
-        SyncStatus::Holds
+        SyncStatus::Applied
     }
 
     fn apply(&self, written: &VersionedDocument) -> bool {

@@ -38,12 +38,12 @@ pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &ServedConfig) -> Result<(),
 /// An edit, and the limits that it specifies.
 pub(crate) struct ModelEdit {
     pub(crate) edit: Edit,
-    pub(crate) named: SpecifiedKeys,
+    pub(crate) specified_keys: SpecifiedKeys,
 }
 
 impl From<Edit> for ModelEdit {
     fn from(edit: Edit) -> Self {
-        Self { edit, named: SpecifiedKeys::new() }
+        Self { edit, specified_keys: SpecifiedKeys::new() }
     }
 }
 
@@ -111,7 +111,7 @@ impl Kind for Models {
 
     fn current_ref(state: &State) -> DocumentRef {
         let ModelList { number, hash } = state.models();
-        DocumentRef { number, hash, acts: false }
+        DocumentRef { number, hash, is_required: false }
     }
 
     fn version(versions: &Versions) -> u64 {
@@ -151,7 +151,7 @@ impl Kind for Models {
 #[derive(Clone, Debug)]
 pub(crate) struct ModelDocuments {
     documents: Documents<Models>,
-    asked: Arc<tokio::sync::Mutex<Option<Instant>>>,
+    last_catch_up: Arc<tokio::sync::Mutex<Option<Instant>>>,
     limits: LimitWriter,
     file_limits: Arc<FileLimits>,
 }
@@ -170,7 +170,7 @@ impl ModelDocuments {
         let file_limits = FileLimits::open(app.clone(), limits.clone(), data_dir);
         let models = Models { app, seeds, prices, target_keys, number: AtomicU64::new(0) };
         let documents = Documents::open(models, leader, data_dir).await;
-        Self { documents, asked: Arc::default(), limits, file_limits }
+        Self { documents, last_catch_up: Arc::default(), limits, file_limits }
     }
 
     /// Returns the handle that reads and writes limits in the ledger.
@@ -190,7 +190,7 @@ impl ModelDocuments {
 
     /// Catches up with the cluster's models. Concurrent callers share a single query to the cluster.
     pub(crate) async fn catch_up(&self) {
-        let mut last_catch_up = self.asked.lock().await;
+        let mut last_catch_up = self.last_catch_up.lock().await;
         if last_catch_up.is_some_and(|at| at.elapsed() < CATCH_UP_INTERVAL) {
             return;
         }
@@ -236,7 +236,7 @@ impl ModelDocuments {
     /// Changes the added models on all nodes and returns the new version. A change that loses to a concurrent change is
     /// retried, unless `version` is given.
     pub(crate) async fn change(&self, edit: ModelEdit, version: Option<u64>, by: &str) -> Result<u64, AdminError> {
-        let ModelEdit { edit, named } = edit;
+        let ModelEdit { edit, specified_keys: named } = edit;
         let mut attempts = 0;
         loop {
             let before = self.documents.kind().app.pools.served_config();
@@ -294,7 +294,7 @@ impl ModelDocuments {
             document.number = number;
             document.history.record(number, clock::wall_us(), &actor, &replaced, &document.added);
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
-            Ok(Some(NextDocument { body, acts: false }))
+            Ok(Some(NextDocument { body, is_required: false }))
         };
         self.documents
             .change(

@@ -37,13 +37,13 @@ pub(crate) struct ModelChange {
     /// Whether the model must be new (`true`) or must already exist (`false`). `None` allows both.
     pub is_new: Option<bool>,
     /// Whether the model overrides a model of the same name in the configuration files.
-    pub over_file: bool,
+    pub overrides_file: bool,
     /// The new values for keys of a `provider.local` table. A null value unsets the key.
     pub set: Map<String, Value>,
     /// The new values for the target identified by `name`, in the same form as `set`. A missing target is created.
     pub target: Option<Map<String, Value>>,
     /// The name of a target to remove.
-    pub without_target: Option<String>,
+    pub remove_target: Option<String>,
 }
 
 impl ModelChange {
@@ -74,7 +74,7 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
     Ok(Arc::new(move |added, configured| {
         let in_file = configured.file.provider.local.pools.contains_key(&name);
         let is_added = added.models.contains_key(&name);
-        let takes_over = change.over_file || added.models.get(&name).is_some_and(|model| model.over_file);
+        let takes_over = change.overrides_file || added.models.get(&name).is_some_and(|model| model.over_file);
         if in_file && !takes_over {
             return Err(conflict(
                 "Model",
@@ -105,14 +105,14 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
                 value => _ = model.fields.insert(key.clone(), value.clone()),
             }
         }
-        if change.target.is_some() || change.without_target.is_some() {
+        if change.target.is_some() || change.remove_target.is_some() {
             let mut targets = model_targets(&name, model, configured);
             change.target.iter().for_each(|target| merge(&mut targets, target));
-            if let Some(removed) = &change.without_target {
+            if let Some(removed) = &change.remove_target {
                 let before = targets.len();
                 targets.retain(|target| target["name"] != **removed);
                 if targets.len() == before {
-                    return Err(AdminError::Unknown(format!(
+                    return Err(AdminError::NotFoundWithMessage(format!(
                         "Model \"{name}\" has no target named \"{removed}\". Run `gateway model target list` to see all \
                          targets."
                     )));
@@ -274,7 +274,7 @@ fn conflict(kind: &str, name: &str, problem: &str) -> AdminError {
 
 fn unknown_model_error(name: &str, configured: &ServedConfig) -> AdminError {
     let names = configured.served.provider.local.pools.keys().map(String::as_str);
-    AdminError::Unknown(crate::error::unknown_model_message(name, gateway_config::nearest(name, names)))
+    AdminError::NotFoundWithMessage(crate::error::unknown_model_message(name, gateway_config::nearest(name, names)))
 }
 
 #[cfg(test)]
@@ -303,7 +303,7 @@ mod tests {
         let mut added = AddedModels::default();
         let new = |over_file| ModelChange {
             is_new: Some(true),
-            over_file,
+            overrides_file: over_file,
             set: table(json!({ "base_url": "http://new/v1" })),
             ..ModelChange::default()
         };
@@ -340,7 +340,7 @@ mod tests {
         let itself = json!({ "name": "m", "base_url": "http://one/v1", "api_key": "sk-1" });
         let expected = json!({ "max_rps": 5, "targets": [itself, { "name": "east", "base_url": "http://east/v1" }] });
         assert_eq!(Value::Object(added.models["m"].fields.clone()), expected);
-        let removal = ModelChange { without_target: Some("m".into()), ..ModelChange::default() };
+        let removal = ModelChange { remove_target: Some("m".into()), ..ModelChange::default() };
         done(&mut added, &set("m".into(), removal.clone()).unwrap()).unwrap();
         assert!(
             done(&mut added, &set("m".into(), removal).unwrap())
@@ -350,7 +350,7 @@ mod tests {
 
         // A model from the file keeps its API key on its original target.
         let addition =
-            ModelChange { over_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
+            ModelChange { overrides_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
         done(&mut added, &set("gpt-4".into(), addition).unwrap()).unwrap();
         let (served, problems) = configured().file.with_added(&added);
         let keys = served.provider.local.pools["gpt-4"].targets.iter().map(|one| one.api_key.reveal().unwrap());

@@ -22,9 +22,9 @@ pub(crate) type Edit = Box<dyn FnOnce(&BaseRules) -> Result<RuleSet, AdminError>
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BaseRules {
     /// The current rules, or `None` if no reachable node has them.
-    pub rules: Option<RuleSet>,
+    pub current: Option<RuleSet>,
     /// The rules before the last change, if they were kept.
-    pub before: Option<RuleSet>,
+    pub previous: Option<RuleSet>,
 }
 
 /// The maximum document size at which the previous rules are still kept.
@@ -70,14 +70,14 @@ impl Kind for Rules {
 
     fn current_ref(state: &State) -> DocumentRef {
         let FirewallRules { number, hash, acts } = state.firewall();
-        DocumentRef { number, hash, acts }
+        DocumentRef { number, hash, is_required: acts }
     }
 
     fn version(versions: &Versions) -> u64 {
         versions.firewall
     }
 
-    fn op(DocumentRef { number, hash, acts }: DocumentRef, by: &str) -> Op {
+    fn op(DocumentRef { number, hash, is_required: acts }: DocumentRef, by: &str) -> Op {
         Op::SetFirewall { rules: FirewallRules { number, hash, acts }, by: by.into() }
     }
 
@@ -132,7 +132,8 @@ impl RuleDocuments {
     pub(crate) async fn state(&self) -> FirewallState {
         let (named, nodes) = self.0.sync_status().await;
         let rules = self.0.kind().0.firewall.active_rules().document.as_ref().map(|document| document.rules.clone());
-        let node = |NodeSyncStatus { id, has_it, why, .. }| GuardrailNode { id, has_rules: has_it, why };
+        let node =
+            |NodeSyncStatus { id, is_applied: has_it, reason: why, .. }| GuardrailNode { id, has_rules: has_it, why };
         FirewallState {
             version: named.number,
             rules: rules.unwrap_or_default(),
@@ -149,23 +150,25 @@ impl RuleDocuments {
                 None => None,
             };
             let known = match &before {
-                Some(document) => BaseRules { rules: Some(document.rules.clone()), before: document.before.clone() },
-                None => BaseRules { rules: (!is_lost).then(RuleSet::default), before: None },
+                Some(document) => {
+                    BaseRules { current: Some(document.rules.clone()), previous: document.before.clone() }
+                }
+                None => BaseRules { current: (!is_lost).then(RuleSet::default), previous: None },
             };
             let rules = edit(&known)?;
-            if known.rules.as_ref() == Some(&rules) {
+            if known.current.as_ref() == Some(&rules) {
                 return Ok(None);
             }
             rules.check().map_err(AdminError::from)?;
             let is_required = rules.rules.values().any(|rule| rule.strictest_mode().is_enforcing());
             let secret = before.map_or_else(new_secret, |document| Ok(document.secret))?;
-            let mut next = RulesDocument { number, secret, rules, before: known.rules };
+            let mut next = RulesDocument { number, secret, rules, before: known.current };
             let mut body = encode(&next);
             if body.len() > UNDO_BYTES_MAX {
                 next.before = None;
                 body = encode(&next);
             }
-            Ok(Some(NextDocument { body, acts: is_required }))
+            Ok(Some(NextDocument { body, is_required }))
         };
         self.0.change(version, &by, |state| require_release("guardrails", 2, state), edit).await?;
         Ok(self.state().await)

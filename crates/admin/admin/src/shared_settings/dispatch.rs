@@ -86,7 +86,7 @@ impl SharedSettings {
             IncomingCall::Database(call) => call.response(&database_check::local_database(app).await),
             IncomingCall::Findings(call) => call.response(&local_findings(app).await),
             IncomingCall::GuardrailExamples(call) => call.response(&app.firewall.examples.all()),
-            IncomingCall::LeasedCapacity(call) => call.response(&self.cluster_use.local_rows()),
+            IncomingCall::LeasedCapacity(call) => call.response(&self.cluster_usage.local_rows()),
             IncomingCall::ReachableNodes(call) => call.response(&cluster_findings::reachable_nodes(&self.leader).await),
             IncomingCall::InvalidateCache(call) => call.response(&cache_sync::invalidate(app, call.id).await),
             IncomingCall::Rejections(call) => match serde_json::from_str(&call.filter_json) {

@@ -114,9 +114,9 @@ impl TargetKeys {
         }
         let known = self.with_store(|_, store| inventory(store)).await.unwrap_or_default();
         let exchanges = others.into_iter().map(|id| {
-            let message = SettingsMessage { given: given.clone(), known: known.clone() };
+            let message = SettingsMessage { updates: given.clone(), known: known.clone() };
             async move {
-                let SettingsMessage { given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
+                let SettingsMessage { updates: given, known } = match group.exchange(id, message, PEER_TIMEOUT).await {
                     Ok(response) => response,
                     Err(error) => return (id, Err(error.to_string())),
                 };
@@ -145,31 +145,33 @@ impl TargetKeys {
         change: TargetKeyChange,
         before_test: impl Future<Output = ()>,
     ) -> Result<TargetKeyOutcome, AdminError> {
-        let TargetKeyChange { target, key, only, untested, by } = change;
+        let TargetKeyChange { target, key, only_this_target: only, skip_test: untested, by } = change;
         let matching = self.0.matching_targets(&target, only)?;
         let (base, credentials) = matching.first().and_then(HttpTarget::http).ok_or(AdminError::Internal)?;
         let credential = match &key {
-            Some(key) => credentials.form.credential(key).map_err(|problem| AdminError::invalid("key", problem))?,
+            Some(key) => {
+                credentials.header_format.credential(key).map_err(|problem| AdminError::invalid("key", problem))?
+            }
             None => credentials.configured.clone(),
         };
         let check_result = match untested {
-            true => KeyCheckResult::Unknown("the test was skipped on request"),
+            true => KeyCheckResult::Inconclusive("the test was skipped on request"),
             false => {
                 before_test.await;
                 self.0.app.client.check_key(matching[0].target.dialect, base, credential.as_ref()).await
             }
         };
         let untested_reason = match check_result {
-            KeyCheckResult::Good => None,
-            KeyCheckResult::Unknown(reason) => Some(reason.to_owned()),
-            KeyCheckResult::Refused(status) => {
+            KeyCheckResult::Accepted => None,
+            KeyCheckResult::Inconclusive(reason) => Some(reason.to_owned()),
+            KeyCheckResult::Rejected(status) => {
                 let problem = format!(
                     "The provider rejected the API key for target \"{target}\" with status {status}. No changes were \
                      saved."
                 );
                 return Err(AdminError::invalid("key", problem));
             }
-            KeyCheckResult::Unanswered(reason) => {
+            KeyCheckResult::NoResponse(reason) => {
                 let problem = format!(
                     "The API key for target \"{target}\" could not be tested: {} No changes were saved. To save \
                      without testing, set `untested` to true (CLI: --untested).",
@@ -178,7 +180,7 @@ impl TargetKeys {
                 return Err(AdminError::invalid("key", problem));
             }
         };
-        let changed: Vec<TargetName> = matching.iter().map(|http_target| http_target.of.clone()).collect();
+        let changed: Vec<TargetName> = matching.iter().map(|http_target| http_target.name.clone()).collect();
         let names = matching.clone();
         let actor = by.clone();
         let given = self.with_store(move |shared, store| shared.write(store, &names, key.as_deref(), &actor)).await;
@@ -244,15 +246,15 @@ impl raft::Settings for TargetKeys {
     fn merge(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, MergeError>> {
         Box::pin(async move {
             let response = self.with_store(move |shared, store| {
-                if !message.given.is_empty() {
-                    shared.merge_received(store, message.given)?;
+                if !message.updates.is_empty() {
+                    shared.merge_received(store, message.updates)?;
                 }
                 let theirs: BTreeMap<String, Version> =
                     message.known.into_iter().map(|known| (known.name, known.version)).collect();
                 let settings = store.entries().iter().map(|(name, entry)| setting(name, entry));
                 let is_newer =
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
-                Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: inventory(store) })
+                Ok(SettingsMessage { updates: settings.filter(is_newer).collect(), known: inventory(store) })
             });
             let response = response
                 .await

@@ -28,13 +28,13 @@ pub(crate) struct KeySetter {
 /// A target that is called over HTTP.
 #[derive(Clone)]
 pub(crate) struct HttpTarget {
-    pub(crate) of: TargetName,
+    pub(crate) name: TargetName,
     pub(crate) target: Arc<Target>,
 }
 
 impl HttpTarget {
     pub(crate) fn http(&self) -> Option<(&Url, &Credentials)> {
-        match &self.target.place {
+        match &self.target.address {
             TargetLocation::Http { base, credentials } => Some((base, credentials.as_ref())),
             TargetLocation::Loopback | TargetLocation::Marketplace => None,
         }
@@ -60,12 +60,12 @@ impl KeySetter {
     /// Returns the targets that match `name`. Unless `only` is set, also returns all other targets that use the same
     /// API key.
     pub(crate) fn matching_targets(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
-        let full_name = |target: &HttpTarget| format!("{}@{}", target.of.pool, target.of.target);
+        let full_name = |target: &HttpTarget| format!("{}@{}", target.name.pool, target.name.target);
         let mut named: Vec<HttpTarget> = self.targets().filter(|target| full_name(target) == name).collect();
         if named.is_empty() {
-            named = self.targets().filter(|target| target.of.target == name).collect();
+            named = self.targets().filter(|target| target.name.target == name).collect();
         }
-        named.sort_by(|one, other| one.of.cmp(&other.of));
+        named.sort_by(|one, other| one.name.cmp(&other.name));
         let first = named.first().cloned().ok_or_else(|| AdminError::not_found("target", name))?;
         let Some((_, credentials)) = first.http() else {
             return Err(AdminError::invalid(
@@ -92,8 +92,8 @@ impl KeySetter {
     /// since a key was stored, the configuration takes precedence.
     pub(crate) fn init_targets(&self, store: &mut Store, targets: Vec<HttpTarget>) {
         let mut overruled = Vec::new();
-        for HttpTarget { of, target } in targets.clone() {
-            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
+        for HttpTarget { name: of, target } in targets.clone() {
+            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.address)
             else {
                 continue;
             };
@@ -146,13 +146,13 @@ impl KeySetter {
             Some(Err(_)) => tracing::error!("the marketplace account was saved by a newer version; upgrade this node"),
             None => {}
         }
-        for HttpTarget { of, target } in targets {
-            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.place)
+        for HttpTarget { name: of, target } in targets {
+            let (Some(entry), TargetLocation::Http { credentials, .. }) = (store.entries().get(&of), &target.address)
             else {
                 continue;
             };
             // The key was validated when it was set.
-            let with = |key: &str| credentials.form.credential(key).ok().flatten();
+            let with = |key: &str| credentials.header_format.credential(key).ok().flatten();
             let change = Some(&entry.change).filter(|_| !entry.is_overruled);
             let before = change.and_then(|change| change.before.as_ref()).and_then(|before| {
                 Some(credential::PreviousCredential { credential: with(&before.key)?, until_us: before.until_us })
@@ -164,7 +164,7 @@ impl KeySetter {
             if credentials.active().credential != credential {
                 target.forbidden.clear();
             }
-            credentials.set(ActiveKeys { credential, before });
+            credentials.set(ActiveKeys { credential, previous: before });
         }
     }
 
@@ -201,9 +201,9 @@ impl KeySetter {
         let mut changed = Vec::new();
         for target in targets {
             let Some((_, credentials)) = target.http() else { continue };
-            let ActiveKeys { credential, before } = credentials.active();
+            let ActiveKeys { credential, previous: before } = credentials.active();
             let next = match key {
-                Some(key) => credentials.form.credential(key).ok().flatten(),
+                Some(key) => credentials.header_format.credential(key).ok().flatten(),
                 None => credentials.configured.clone(),
             };
             let until_us = now_us + PREVIOUS_KEY_TTL_US;
@@ -214,7 +214,7 @@ impl KeySetter {
             };
             let change = Change { key: key.map(str::to_owned), before, set_us: now_us, by: by.to_owned() };
             let replaced = KeyFingerprint::from_key(credentials.configured.as_ref());
-            changed.push((target.of.clone(), Entry { version, change, replaced, is_overruled: false }));
+            changed.push((target.name.clone(), Entry { version, change, replaced, is_overruled: false }));
         }
         let given = changed.iter().map(|(name, entry)| setting(name, entry)).collect();
         store.put(changed)?;
@@ -227,7 +227,7 @@ impl KeySetter {
         let configured: BTreeMap<TargetName, Option<KeyFingerprint>> = self
             .targets()
             .filter_map(|target| {
-                Some((target.of.clone(), KeyFingerprint::from_key(target.http()?.1.configured.as_ref())))
+                Some((target.name.clone(), KeyFingerprint::from_key(target.http()?.1.configured.as_ref())))
             })
             .collect();
         let mut newer = Vec::new();
@@ -254,7 +254,7 @@ impl KeySetter {
 pub(crate) fn pool_targets(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
     let targets_of_pool = |pool: &Arc<Pool>| {
         let to_http_target = |target: &Arc<Target>| HttpTarget {
-            of: TargetName { pool: pool.label.to_string(), target: target.name.to_string() },
+            name: TargetName { pool: pool.label.to_string(), target: target.name.to_string() },
             target: target.clone(),
         };
         pool.targets.iter().map(to_http_target).collect::<Vec<_>>()
@@ -276,7 +276,7 @@ pub(crate) fn inventory(store: &Store) -> Vec<KnownSetting> {
     let known = |(target, entry): (&TargetName, &Entry)| KnownSetting {
         name: name(target),
         version: entry.version,
-        is_overruled: entry.is_overruled,
+        is_overridden: entry.is_overruled,
     };
     store.entries().iter().map(known).collect()
 }

@@ -15,9 +15,9 @@ pub(crate) struct TargetKeyChange {
     /// The new API key, or `None` to use the key in the configuration.
     pub key: Option<String>,
     /// Whether the provider's other targets keep the key that they shared with this target.
-    pub only: bool,
+    pub only_this_target: bool,
     /// Whether to skip testing the key with the provider.
-    pub untested: bool,
+    pub skip_test: bool,
     /// The actor who makes the change.
     pub by: String,
 }
@@ -37,7 +37,7 @@ pub(crate) fn view(target: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<
             Ok(known) => match known.iter().find(|known| known.name == name) {
                 Some(known) if known.version < entry.version => Some("the node has an older key".to_owned()),
                 Some(known) if known.version > entry.version => Some("the node has a newer key".to_owned()),
-                Some(known) if known.is_overruled => {
+                Some(known) if known.is_overridden => {
                     Some("the node uses a newer key from its configuration file".to_owned())
                 }
                 Some(_) => None,

@@ -84,7 +84,8 @@ fn unavailable_reason(app: &App, target: &Target) -> Option<String> {
         }
         CircuitStatus::Closed => {}
     }
-    let rest = target.pace.delay(1, Instant::now())?;
-    let reason = if rest.has_no_room { "target's rate limit is reached" } else { "provider rejected a recent request" };
-    Some(format!("{reason}; available again in {}", elapsed(rest.lasts)))
+    let rest = target.pacer.delay(1, Instant::now())?;
+    let reason =
+        if rest.is_exhausted { "target's rate limit is reached" } else { "provider rejected a recent request" };
+    Some(format!("{reason}; available again in {}", elapsed(rest.duration)))
 }

@@ -14,7 +14,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The result of one row. An incomplete response has both text and an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RowResult {
-    pub(super) answer: Option<String>,
+    pub(super) response: Option<String>,
     pub(super) error: String,
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
             .stream(Call::get(&["v1", "files", file, "content"]))
             .await
         {
-            Err(Failure::Refused(_)) => continue,
+            Err(Failure::Rejected(_)) => continue,
             body => body?,
         };
         let interrupted = || {
@@ -46,7 +46,7 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
                 line.extend_from_slice(part);
                 if let Some((row, result)) = part.ends_with(b"\n").then(|| read(&std::mem::take(&mut line))).flatten() {
                     let known = results.entry(row).or_default();
-                    if known.answer.is_none() {
+                    if known.response.is_none() {
                         *known = result;
                     }
                 }
@@ -62,7 +62,10 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
     let body = &line["response"]["body"];
     if line["response"]["status_code"] != 200 {
         let message = [&line["error"]["message"], &body["error"]["message"]].into_iter().find_map(Value::as_str);
-        return Some((row, RowResult { answer: None, error: message.map_or_else(|| body.to_string(), str::to_owned) }));
+        return Some((
+            row,
+            RowResult { response: None, error: message.map_or_else(|| body.to_string(), str::to_owned) },
+        ));
     }
     let choice = &body["choices"][0];
     let error = match choice["finish_reason"].as_str() {
@@ -71,7 +74,7 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
         _ => choice["message"]["refusal"].as_str().unwrap_or_default(),
     };
     let content = choice["message"]["content"].as_str().unwrap_or_default();
-    Some((row, RowResult { answer: Some(content.to_owned()), error: error.to_owned() }))
+    Some((row, RowResult { response: Some(content.to_owned()), error: error.to_owned() }))
 }
 
 /// Returns the table as CSV with two result columns, and a byte order mark so that Excel detects UTF-8.
@@ -79,13 +82,13 @@ pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::E
     let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
     let free = |name: &str| {
         let mut names = (1..).map(|number| if number == 1 { name.to_owned() } else { format!("{name}_{number}") });
-        names.find(|name| !sheet.head.contains(name)).unwrap_or_default()
+        names.find(|name| !sheet.header.contains(name)).unwrap_or_default()
     };
-    table.write_record(sheet.head.iter().map(|name| escape_formula(name)).chain([free("answer"), free("error")]))?;
-    let without = RowResult { answer: None, error: "this row has no prompt".to_owned() };
+    table.write_record(sheet.header.iter().map(|name| escape_formula(name)).chain([free("answer"), free("error")]))?;
+    let without = RowResult { response: None, error: "this row has no prompt".to_owned() };
     for (index, (_, cells)) in sheet.rows.iter().enumerate() {
-        let RowResult { answer, error } = results.get(&index).unwrap_or(&without);
-        let input_cells = (0..sheet.head.len()).map(|column| cells.get(column).map_or("", String::as_str));
+        let RowResult { response: answer, error } = results.get(&index).unwrap_or(&without);
+        let input_cells = (0..sheet.header.len()).map(|column| cells.get(column).map_or("", String::as_str));
         table.write_record(input_cells.chain([answer.as_deref().unwrap_or_default(), error]).map(escape_formula))?;
     }
     table.into_inner().map_err(|error| error.into_error().into())
@@ -107,7 +110,7 @@ mod tests {
     fn responses_are_written_next_to_their_rows_as_text() {
         let row = |cells: &[&str]| (0, cells.iter().map(|cell| (*cell).to_owned()).collect());
         let sheet = Sheet {
-            head: vec!["prompt".into(), "answer".into()],
+            header: vec!["prompt".into(), "answer".into()],
             rows: vec![row(&["a, b", "-5"]), row(&["c"]), row(&["", "x"])],
         };
         let lines = [

@@ -85,7 +85,7 @@ impl RunArgs {
             results::gather(context, batch, &mut results).await?;
         }
         let is_complete = batches.last().is_some_and(|last| last["status"] == "completed");
-        let is_open = |row: &usize| results.get(row).is_none_or(|result| result.answer.is_none() && !is_complete);
+        let is_open = |row: &usize| results.get(row).is_none_or(|result| result.response.is_none() && !is_complete);
         let open: Vec<&str> = lines.iter().filter(|(row, _)| is_open(row)).map(|(_, line)| line.as_str()).collect();
         let batch = match running {
             Some(running) => Some(running),
@@ -141,7 +141,7 @@ impl RunArgs {
             }
             other => other,
         })?;
-        let column = sheet.head.iter().position(|known| *known == name).unwrap_or(0);
+        let column = sheet.header.iter().position(|known| *known == name).unwrap_or(0);
         let prompts = sheet.rows.iter().enumerate().filter_map(|(row, (_, cells))| Some((row, cells.get(column)?)));
         let line = |(row, prompt): (usize, &String)| {
             let system = self.system.iter().map(|text| json!({ "role": "system", "content": text }));
@@ -188,7 +188,7 @@ impl RunArgs {
         let batch = batch?;
         display::status_reason(&batch)
             .filter(|_| display::has_ended(&batch))
-            .map_or(Ok(batch), |reason| Err(Failure::Refused(reason)))
+            .map_or(Ok(batch), |reason| Err(Failure::Rejected(reason)))
     }
 
     fn finish(
@@ -199,7 +199,7 @@ impl RunArgs {
         batches: &[Value],
     ) -> Result<(), Failure> {
         let unwritten = |error: &dyn std::fmt::Display| {
-            Failure::Refused(format!(
+            Failure::Rejected(format!(
                 "Cannot write the results to {}: {error}. Run the command again with a different `--out` path; you \
                  will not be charged again.",
                 self.out.display()
@@ -207,7 +207,7 @@ impl RunArgs {
         };
         let table = results::to_csv(sheet, results).map_err(|error| unwritten(&error))?;
         std::fs::write(&self.out, table).map_err(|error| unwritten(&error))?;
-        let completed = results.values().filter(|result| result.answer.is_some()).count();
+        let completed = results.values().filter(|result| result.response.is_some()).count();
         let cost: i64 = batches.iter().filter_map(|batch| batch["tokligence"]["cost_nano_usd"].as_i64()).sum();
         let last = batches.last().unwrap_or(&Value::Null);
         let done = json!({ "batch": last["id"], "status": last["status"], "prompts": prompts, "answered": completed,
@@ -223,14 +223,14 @@ impl RunArgs {
         let reason = match last["status"].as_str() {
             _ if completed == prompts => return Ok(()),
             Some("completed") => {
-                return Err(Failure::Refused(
+                return Err(Failure::Rejected(
                     "Some prompts failed. See the `error` column in the output file for details.".to_owned(),
                 ));
             }
             status => display::status_reason(last)
                 .unwrap_or_else(|| format!("The batch ended with status \"{}\"", sanitize(status.unwrap_or_default()))),
         };
-        Err(Failure::Refused(format!(
+        Err(Failure::Rejected(format!(
             "{}. Run the same command again to retry only the remaining prompts.",
             reason.trim_end_matches('.')
         )))

@@ -74,7 +74,7 @@ pub(crate) struct BenchArgs {
     /// Mix of request priorities, as PRIORITY:WEIGHT pairs. For example, `high:5,normal:95` sends 5% of requests at
     /// high priority and 95% at normal priority [default: the API key's priority].
     #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix, help_heading = REQUEST_HEADING)]
-    pub(crate) priority_mix: Option<Mix>,
+    pub(crate) priority_mix: Option<PriorityMix>,
     /// Use HTTP/2 without TLS, with up to 100 concurrent requests per connection. Cannot be combined with --rate or
     /// --trace.
     #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD_HEADING)]
@@ -107,9 +107,9 @@ pub(crate) enum Dialect {
 
 /// Priorities with their weights.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mix(pub(crate) Vec<(u8, u32)>);
+pub(crate) struct PriorityMix(pub(crate) Vec<(u8, u32)>);
 
-fn parse_mix(text: &str) -> Result<Mix, String> {
+fn parse_mix(text: &str) -> Result<PriorityMix, String> {
     let mut mix = Vec::new();
     for part in text.split(',') {
         let (priority, weight) =
@@ -122,7 +122,7 @@ fn parse_mix(text: &str) -> Result<Mix, String> {
     if mix.iter().all(|&(_, weight)| weight == 0) {
         return Err("at least one weight must be greater than 0".to_owned());
     }
-    Ok(Mix(mix))
+    Ok(PriorityMix(mix))
 }
 
 #[cfg(test)]
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_mix_is_parsed_or_rejected_with_the_invalid_part() {
-        assert_eq!(parse_mix("0:5, 5:95"), Ok(Mix(vec![(0, 5), (5, 95)])));
+        assert_eq!(parse_mix("0:5, 5:95"), Ok(PriorityMix(vec![(0, 5), (5, 95)])));
         assert_eq!(parse_mix("critical:5,5:95"), parse_mix("0:5,5:95"));
         assert!(parse_mix("0").unwrap_err().contains("\"0\""));
         assert!(parse_mix("300:1").unwrap_err().contains("300"));

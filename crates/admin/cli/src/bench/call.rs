@@ -25,7 +25,7 @@ pub(crate) struct Caller {
     urls: Arc<[Url]>,
     /// The authorization header for each API key, used in round-robin order.
     bearers: Arc<[HeaderValue]>,
-    keeps_ids: bool,
+    records_request_ids: bool,
     dialect: Dialect,
 }
 
@@ -35,14 +35,14 @@ pub(crate) enum Outcome {
     /// A complete response.
     Ok,
     /// An error status, with the code from the error body.
-    Refused {
+    Rejected {
         /// The value of `error.code`, or else `error.type`, or else an empty string.
         code: String,
         /// Whether the request is larger than a limit can ever allow, so that waiting would not help.
         too_large: bool,
     },
     /// A missing or incomplete response.
-    Broken(String),
+    Incomplete(String),
 }
 
 /// The measurements of one request.
@@ -94,9 +94,9 @@ impl Sample {
     pub(crate) fn row(&self) -> Row<'_> {
         let (outcome, detail) = match &self.outcome {
             Outcome::Ok => ("ok", ""),
-            Outcome::Refused { code, too_large: true } => ("too_large", code.as_str()),
-            Outcome::Refused { code, .. } => ("refused", code.as_str()),
-            Outcome::Broken(reason) => ("broken", reason.as_str()),
+            Outcome::Rejected { code, too_large: true } => ("too_large", code.as_str()),
+            Outcome::Rejected { code, .. } => ("refused", code.as_str()),
+            Outcome::Incomplete(reason) => ("broken", reason.as_str()),
         };
         Row {
             index: self.index,
@@ -150,7 +150,7 @@ impl Caller {
         if bearers.is_empty() {
             bail!("The `--api-keys` file is empty. Add one API key per line");
         }
-        Ok(Self { clients, urls, bearers, keeps_ids: args.csv.is_some(), dialect: args.dialect })
+        Ok(Self { clients, urls, bearers, records_request_ids: args.csv.is_some(), dialect: args.dialect })
     }
 
     /// Sends one request and reads its response to the end.
@@ -167,7 +167,7 @@ impl Caller {
         if let Some(priority) = job.priority {
             headers.insert(PRIORITY, HeaderValue::from(u16::from(priority)));
         }
-        if let Some(tokens) = job.wished_output {
+        if let Some(tokens) = job.trace_output_tokens {
             headers.insert(OUTPUT_TOKENS_HEADER, HeaderValue::from(tokens));
         }
         let started = origin.elapsed();
@@ -187,7 +187,7 @@ impl Caller {
         };
         match http.post(url).headers(headers).body(job.body).send().await {
             Ok(response) => self.read(response, job.stream, origin, &mut sample).await,
-            Err(error) => sample.outcome = Outcome::Broken(root_cause(&error)),
+            Err(error) => sample.outcome = Outcome::Incomplete(root_cause(&error)),
         }
         sample.ended = origin.elapsed();
         sample
@@ -197,7 +197,7 @@ impl Caller {
         sample.status = response.status().as_u16();
         let header = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
         sample.queue_wait_ms = header("x-tokligence-queue-wait-ms").and_then(|text| text.parse().ok());
-        if self.keeps_ids {
+        if self.records_request_ids {
             sample.request_id = header("x-tokligence-request-id").unwrap_or_default().to_owned();
         }
         let is_ok = response.status().is_success();
@@ -220,7 +220,7 @@ impl Caller {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    sample.outcome = Outcome::Broken(root_cause(&error));
+                    sample.outcome = Outcome::Incomplete(root_cause(&error));
                     return;
                 }
             }
@@ -228,9 +228,9 @@ impl Caller {
         sample.outcome = if !is_ok {
             parse_rejection(&tail)
         } else if stream && self.dialect == Dialect::Openai && !ends_properly(&tail) {
-            Outcome::Broken("the stream ended without [DONE]".to_owned())
+            Outcome::Incomplete("the stream ended without [DONE]".to_owned())
         } else if stream && self.dialect == Dialect::Anthropic && !ends_with_stop(&tail) {
-            Outcome::Broken("the stream ended without message_stop".to_owned())
+            Outcome::Incomplete("the stream ended without message_stop".to_owned())
         } else {
             Outcome::Ok
         };
@@ -278,7 +278,7 @@ fn parse_rejection(body: &[u8]) -> Outcome {
     let too_large = matches!(code, "request_exceeds_limit" | "request_too_large" | "context_length_exceeded")
         || text("message").contains("too large")
         || text("message").contains("more tokens than");
-    Outcome::Refused { code: code.to_owned(), too_large }
+    Outcome::Rejected { code: code.to_owned(), too_large }
 }
 
 /// Returns the number after the last occurrence of `name`.
@@ -318,10 +318,10 @@ mod tests {
     #[test]
     fn a_rejection_is_labeled_by_code_and_size() {
         let queue = br#"{"error":{"message":"at capacity","type":"requests","code":"rate_limit_exceeded"}}"#;
-        let expected = Outcome::Refused { code: "rate_limit_exceeded".into(), too_large: false };
+        let expected = Outcome::Rejected { code: "rate_limit_exceeded".into(), too_large: false };
         assert_eq!(parse_rejection(queue), expected);
         let large = br#"{"error":{"message":"the request is too large: ..","type":"tokens","code":null}}"#;
-        assert_eq!(parse_rejection(large), Outcome::Refused { code: "tokens".into(), too_large: true });
-        assert_eq!(parse_rejection(b"<html>"), Outcome::Refused { code: String::new(), too_large: false });
+        assert_eq!(parse_rejection(large), Outcome::Rejected { code: "tokens".into(), too_large: true });
+        assert_eq!(parse_rejection(b"<html>"), Outcome::Rejected { code: String::new(), too_large: false });
     }
 }

@@ -1,7 +1,7 @@
 //! Sends the plan: a closed loop of workers, or an open loop that starts each request when it is due.
 
 use super::call::{Caller, Sample};
-use super::plan::{Job, Pace, Plan};
+use super::plan::{Job, Pacing, Plan};
 use indicatif::ProgressBar;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,7 +26,7 @@ pub(crate) struct Run {
     /// The number of in-flight requests that were abandoned because the run was stopped.
     pub(crate) aborted: u64,
     /// The time from the start of the first request to the end of the last.
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
     /// The peak number of concurrent requests.
     pub(crate) peak_in_flight: u64,
     /// Whether Ctrl-C stopped the run.
@@ -79,9 +79,9 @@ impl LoadTest {
             }
         });
         let progress_task = tokio::spawn(draw_progress(Arc::clone(&shared), bar.clone()));
-        let samples = match shared.plan.pace {
-            Pace::Closed { concurrency } => run_closed_loop(&shared, concurrency).await,
-            Pace::Open { .. } => run_open_loop(&shared).await,
+        let samples = match shared.plan.pacing {
+            Pacing::Closed { concurrency } => run_closed_loop(&shared, concurrency).await,
+            Pacing::Open { .. } => run_open_loop(&shared).await,
         };
         progress_task.abort();
         watcher.abort();
@@ -89,7 +89,7 @@ impl LoadTest {
         Run {
             samples,
             aborted: shared.aborted.load(Ordering::Relaxed),
-            took: last,
+            elapsed: last,
             peak_in_flight: shared.peak.load(Ordering::Relaxed),
             stopped_early: stopped.load(Ordering::Relaxed),
         }

@@ -36,7 +36,7 @@ use std::time::Duration;
 pub(crate) async fn run(args: BenchArgs, endpoint: String, api_key: String, json: bool) -> Result<(), Failure> {
     let allows_failures = args.allow_failures;
     let summary = measure(args, endpoint, api_key, json).await;
-    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::Refused(format!("{error:#}.")))?;
+    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::Rejected(format!("{error:#}.")))?;
     if ok == requests || allows_failures {
         return Ok(());
     }
@@ -117,7 +117,7 @@ fn write_csv(path: &Path, samples: &[Sample]) -> anyhow::Result<()> {
 
 fn unreachable_endpoint(endpoint: &str, samples: &[Sample]) -> anyhow::Result<()> {
     let mut reasons = samples.iter().map(|sample| match &sample.outcome {
-        Outcome::Broken(reason) if sample.status == 0 => Some(reason),
+        Outcome::Incomplete(reason) if sample.status == 0 => Some(reason),
         _ => None,
     });
     match reasons.next() {

@@ -1,6 +1,6 @@
 //! Plans the requests and their start times before the run. The plan is deterministic, so runs are repeatable.
 
-use super::args::{BenchArgs, Dialect, Mix};
+use super::args::{BenchArgs, Dialect, PriorityMix};
 use super::trace::{self, Arrival};
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ const DEFAULT_MAX_TOKENS: u64 = 16;
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// The pacing of request starts.
-    pub(crate) pace: Pace,
+    pub(crate) pacing: Pacing,
     /// The time after which no more requests start.
     pub(crate) duration: Option<Duration>,
     requests: Option<u64>,
@@ -30,7 +30,7 @@ pub(crate) struct Plan {
 
 /// The pacing of request starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Pace {
+pub(crate) enum Pacing {
     /// A fixed number of requests is always in flight.
     Closed {
         /// The number of concurrent requests.
@@ -65,7 +65,7 @@ pub(crate) struct Job {
     /// Whether the body requests a streaming response.
     pub(crate) stream: bool,
     /// The number of output tokens recorded in the trace.
-    pub(crate) wished_output: Option<u64>,
+    pub(crate) trace_output_tokens: Option<u64>,
 }
 
 impl Plan {
@@ -85,9 +85,9 @@ impl Plan {
             bail!("`--time-scale` must be greater than 0");
         }
         let mut plan = Self {
-            pace: match args.rate {
-                Some(rate) => Pace::Open { per_sec: Some(rate) },
-                None => Pace::Closed { concurrency: args.concurrency },
+            pacing: match args.rate {
+                Some(rate) => Pacing::Open { per_sec: Some(rate) },
+                None => Pacing::Closed { concurrency: args.concurrency },
             },
             duration: args.duration,
             requests: args.requests.or(args.duration.is_none().then_some(DEFAULT_REQUESTS)),
@@ -104,7 +104,7 @@ impl Plan {
                 let arrivals = trace::read(path, args.limit)?;
                 let available = arrivals.len() as u64;
                 plan.requests = Some(args.requests.unwrap_or(available).min(available));
-                plan.pace = Pace::Open { per_sec: None };
+                plan.pacing = Pacing::Open { per_sec: None };
                 plan.prompts =
                     Prompts::Trace { arrivals, time_scale: args.time_scale, token_text: args.token_text.clone() };
             }
@@ -137,7 +137,7 @@ impl Plan {
 
     /// Returns a closed-loop copy of the plan with the given concurrency and number of requests.
     pub(crate) fn to_closed_loop(&self, concurrency: usize, requests: u64) -> Self {
-        Self { pace: Pace::Closed { concurrency }, requests: Some(requests), duration: None, ..self.clone() }
+        Self { pacing: Pacing::Closed { concurrency }, requests: Some(requests), duration: None, ..self.clone() }
     }
 
     /// Returns the number of requests, if it is known.
@@ -167,12 +167,12 @@ impl Plan {
                 (arrival.at.div_f64(*time_scale), body, Some(output))
             }
         };
-        Some(Job { index, due, priority, body, stream: self.stream, wished_output: trace_output_tokens })
+        Some(Job { index, due, priority, body, stream: self.stream, trace_output_tokens })
     }
 
     fn start_offset(&self, index: u64) -> Duration {
-        match self.pace {
-            Pace::Open { per_sec: Some(rate) } => Duration::from_secs_f64(index as f64 / rate),
+        match self.pacing {
+            Pacing::Open { per_sec: Some(rate) } => Duration::from_secs_f64(index as f64 / rate),
             _ => Duration::ZERO,
         }
     }
@@ -198,7 +198,7 @@ impl Plan {
 }
 
 /// Returns one round of a priority mix, spread as evenly as the weights allow (smooth weighted round robin).
-fn interleave(mix: &Mix) -> Vec<u8> {
+fn interleave(mix: &PriorityMix) -> Vec<u8> {
     let divisor = mix.0.iter().fold(0, |divisor, &(_, weight)| gcd(divisor, weight)).max(1);
     let weights: Vec<i64> = mix.0.iter().map(|&(_, weight)| i64::from(weight / divisor)).collect();
     let total: i64 = weights.iter().sum();
@@ -237,10 +237,10 @@ mod tests {
 
     #[test]
     fn a_mix_is_kept_exactly_and_spread_evenly() {
-        let round = interleave(&Mix(vec![(0, 5), (5, 95)]));
+        let round = interleave(&PriorityMix(vec![(0, 5), (5, 95)]));
         assert_eq!(round.len(), 20);
         assert_eq!(round.iter().filter(|&&priority| priority == 0).count(), 1);
-        assert_eq!(interleave(&Mix(vec![(1, 1), (2, 1)])).len(), 2);
+        assert_eq!(interleave(&PriorityMix(vec![(1, 1), (2, 1)])).len(), 2);
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let replay = plan(&["--trace", path, "--time-scale", "10", "--token-text", "x", "--max-tokens", "1000"]);
         let job = replay.job(1).unwrap();
-        assert_eq!((job.due, job.wished_output), (Duration::from_secs(1), Some(7)));
+        assert_eq!((job.due, job.trace_output_tokens), (Duration::from_secs(1), Some(7)));
         let body: serde_json::Value = serde_json::from_slice(&job.body).unwrap();
         assert_eq!((body["max_tokens"].as_u64(), body["messages"][0]["content"].as_str()), (Some(1000), Some("xx")));
         assert_eq!(body["metadata"]["bench_output_tokens"], "7");

@@ -2,7 +2,7 @@
 
 use super::call::{Outcome, Sample};
 use super::driver::Run;
-use super::plan::{Pace, Plan};
+use super::plan::{Pacing, Plan};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -85,16 +85,16 @@ impl Summary {
     /// Summarizes a run.
     pub(crate) fn new(plan: &Plan, run: &Run) -> Self {
         let samples = &run.samples;
-        let seconds = run.took.as_secs_f64();
+        let seconds = run.elapsed.as_secs_f64();
         let per_sec = |count: u64| if seconds > 0.0 { count as f64 / seconds } else { 0.0 };
         let ok = count_ok(samples.iter());
         let prompt_tokens = samples.iter().map(|sample| sample.prompt_tokens).sum();
         let completion_tokens = samples.iter().map(|sample| sample.completion_tokens).sum();
         let (refused, refused_too_large) = count_rejections(samples);
-        let (mode, concurrency) = match plan.pace {
-            Pace::Closed { concurrency } => ("closed", Some(concurrency)),
-            Pace::Open { per_sec: Some(_) } => ("open", None),
-            Pace::Open { per_sec: None } => ("trace", None),
+        let (mode, concurrency) = match plan.pacing {
+            Pacing::Closed { concurrency } => ("closed", Some(concurrency)),
+            Pacing::Open { per_sec: Some(_) } => ("open", None),
+            Pacing::Open { per_sec: None } => ("trace", None),
         };
         Self {
             model: plan.model().to_owned(),
@@ -119,9 +119,9 @@ impl Summary {
                 completed_samples(samples.iter()).filter_map(|s| Some(s.first_byte?.saturating_sub(s.started))),
             ),
             queue_wait: queue_wait(samples.iter()),
-            generator_lag: match plan.pace {
-                Pace::Closed { .. } => Quantiles::default(),
-                Pace::Open { .. } => compute_quantiles(samples.iter().map(|s| s.started.saturating_sub(s.due))),
+            generator_lag: match plan.pacing {
+                Pacing::Closed { .. } => Quantiles::default(),
+                Pacing::Open { .. } => compute_quantiles(samples.iter().map(|s| s.started.saturating_sub(s.due))),
             },
             priorities: priorities(samples),
         }
@@ -148,7 +148,7 @@ fn count_rejections(samples: &[Sample]) -> (Vec<RejectionCount>, u64) {
     let mut kinds: BTreeMap<(u16, &str), u64> = BTreeMap::new();
     let mut large = 0;
     for sample in samples {
-        if let Outcome::Refused { code, too_large } = &sample.outcome {
+        if let Outcome::Rejected { code, too_large } = &sample.outcome {
             *kinds.entry((sample.status, code)).or_default() += 1;
             large += u64::from(*too_large);
         }
@@ -161,7 +161,7 @@ fn count_rejections(samples: &[Sample]) -> (Vec<RejectionCount>, u64) {
 fn count_failures(samples: &[Sample]) -> Vec<FailureCount> {
     let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
     for sample in samples {
-        if let Outcome::Broken(reason) = &sample.outcome {
+        if let Outcome::Incomplete(reason) = &sample.outcome {
             *kinds.entry(reason).or_default() += 1;
         }
     }

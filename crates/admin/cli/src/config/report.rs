@@ -27,7 +27,7 @@ enum ReportedChange {
 impl ChangeReport {
     /// Combines the changes to models and aliases with the changes to other sections.
     pub(super) fn new(outcome: &ConfigOutcome, others: Vec<Change>, missing_keys: Option<Vec<String>>) -> Self {
-        let others = others.into_iter().map(|Change { part, name, before, after }| {
+        let others = others.into_iter().map(|Change { section: part, name, before, after }| {
             let kind = match part {
                 ConfigSection::TimeRules => "rule by time",
                 _ => part.section().trim_end_matches('s'),

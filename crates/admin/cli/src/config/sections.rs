@@ -27,7 +27,7 @@ pub(super) type Entries = BTreeMap<String, JsonObject>;
 /// A change to one entry. A `before` or `after` value of `None` means that the entry does not exist.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
-    pub(super) part: ConfigSection,
+    pub(super) section: ConfigSection,
     pub(super) name: String,
     pub(super) before: Option<JsonObject>,
     pub(super) after: Option<JsonObject>,
@@ -72,7 +72,7 @@ impl ConfigSection {
     pub(super) fn changes(self, now: &Entries, wanted: Option<&Entries>) -> Vec<Change> {
         let Some(wanted) = wanted else { return Vec::new() };
         let change = |name: &String, before: Option<&JsonObject>, after: Option<&JsonObject>| Change {
-            part: self,
+            section: self,
             name: name.clone(),
             before: before.cloned(),
             after: after.cloned(),
@@ -95,7 +95,7 @@ impl ConfigSection {
 impl Change {
     /// Returns whether this change deletes a profile. The profile must no longer be in use by then.
     pub(super) fn deletes_profile(&self) -> bool {
-        self.part == ConfigSection::Profiles && self.after.is_none()
+        self.section == ConfigSection::Profiles && self.after.is_none()
     }
 
     /// Returns the inverse of this change.

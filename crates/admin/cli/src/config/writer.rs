@@ -23,7 +23,7 @@ impl Change {
     /// Applies this change.
     pub(super) async fn apply(&self, client: &Client) -> Result<(), Failure> {
         let name = self.name.as_str();
-        match (self.part, self.after.clone()) {
+        match (self.section, self.after.clone()) {
             (ConfigSection::Profiles, None) => _ = client.call(profiles::DELETE.request().at(name)).await?,
             (ConfigSection::Profiles, Some(_)) => {
                 client.call(with_entry(&profiles::SET, self.limits_entry(client).await?).at(name)).await?;

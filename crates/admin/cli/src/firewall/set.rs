@@ -154,7 +154,7 @@ impl SetArgs {
 
 pub(super) async fn run(context: &Context, args: SetArgs) -> Result<(), Failure> {
     let list = args.words.as_deref().map(word_list::read).transpose()?;
-    let head = list.as_ref().and_then(|list| list.head.clone());
+    let head = list.as_ref().and_then(|list| list.header.clone());
     let rule = args.rule.clone();
     let updated = set(context, &rule, args.into_request(list.map(|list| list.words))).await?;
     context.output.show(&updated, |updated| {

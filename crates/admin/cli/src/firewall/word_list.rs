@@ -14,7 +14,7 @@ const COLUMN_HEADERS: [&str; 13] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WordList {
     pub(super) words: Vec<String>,
-    pub(super) head: Option<String>,
+    pub(super) header: Option<String>,
 }
 
 /// Reads a word list from a file.
@@ -54,7 +54,7 @@ fn parse(text: &str) -> Result<WordList, String> {
     }
     let is_head = words.len() > 1 && COLUMN_HEADERS.contains(&words[0].to_lowercase().as_str());
     let head = is_head.then(|| words.remove(0));
-    if words.is_empty() { Err("the file contains no words".to_owned()) } else { Ok(WordList { words, head }) }
+    if words.is_empty() { Err("the file contains no words".to_owned()) } else { Ok(WordList { words, header: head }) }
 }
 
 #[cfg(test)]
@@ -72,7 +72,7 @@ mod tests {
             |order: fn(u16) -> [u8; 2]| format!("\u{feff}{lines}").encode_utf16().flat_map(order).collect::<Vec<u8>>();
         let mut windows = b"Falke\r\n\r\nProjekt Gr\xf6\xdfe\r\n\x93Ostwind\x94\r\n".to_vec();
         let expected =
-            WordList { words: ["Falke", "Projekt Größe", "“Ostwind”"].map(str::to_owned).to_vec(), head: None };
+            WordList { words: ["Falke", "Projekt Größe", "“Ostwind”"].map(str::to_owned).to_vec(), header: None };
         for bytes in [
             lines.as_bytes().to_vec(),
             lines.replace('\r', "").trim_end().as_bytes().to_vec(),
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_single_column_table_may_have_a_header_quotes_and_empty_columns() {
         let table = list(b"Term;;\n\"Falcon \"\"X\"\"; the second\";;\nOstwind;;\n").unwrap();
-        assert_eq!(table.head.as_deref(), Some("Term"));
+        assert_eq!(table.header.as_deref(), Some("Term"));
         assert_eq!(table.words, ["Falcon \"X\"; the second", "Ostwind"]);
         assert_eq!(list(b"Lee, Ann\nTerm").unwrap().words, ["Lee, Ann", "Term"]);
         assert_eq!(list(b"name").unwrap().words, ["name"]);

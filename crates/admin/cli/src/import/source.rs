@@ -62,7 +62,7 @@ impl Source {
         let known = ["model_list", "litellm_settings", "router_settings", "general_settings", "environment_variables"];
         if !known.iter().any(|key| file.contains_key(*key)) {
             let shown = path.display();
-            return Err(Failure::Refused(format!(
+            return Err(Failure::Rejected(format!(
                 "{shown} is not a LiteLLM proxy config file. It must contain at least one of these sections: {}.",
                 known.join(", ")
             )));
@@ -79,10 +79,10 @@ impl Source {
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
         let read = store::db::read_tables(url, &TABLES).await;
         self.tables = read.map_err(|error| {
-            Failure::Refused(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
+            Failure::Rejected(format!("Cannot read LiteLLM's database: {}.", error.to_string().trim_end_matches('.')))
         })?;
         if self.rows("LiteLLM_VerificationToken").is_empty() && self.rows("LiteLLM_UserTable").is_empty() {
-            return Err(Failure::Refused(
+            return Err(Failure::Rejected(
                 "The database contains no LiteLLM keys or users. Check the URL in `--database`.".to_owned(),
             ));
         }
@@ -157,7 +157,7 @@ impl Source {
 }
 
 fn read_yaml(path: &Path, size: &mut ExpandedSize) -> Result<Map<String, Value>, Failure> {
-    let read_failure = |cause: String| Failure::Refused(format!("Cannot read {}: {cause}.", path.display()));
+    let read_failure = |cause: String| Failure::Rejected(format!("Cannot read {}: {cause}.", path.display()));
     let bytes = std::fs::read(path).map_err(|error| read_failure(error.to_string()))?;
     let text = crate::sheet::decode(&bytes).map_err(read_failure)?;
     size.add_file(&text).map_err(read_failure)?;

@@ -25,7 +25,7 @@ pub(super) struct Tenants {
     /// The shared limits, by profile name.
     pub(super) profiles: BTreeMap<String, LimitsUpdate>,
     /// The spend against each budget.
-    pub(super) spent: Vec<ExternalSpend>,
+    pub(super) spend: Vec<ExternalSpend>,
 }
 
 impl Tenants {
@@ -330,7 +330,7 @@ impl Tenants {
             let mut same =
                 windows.filter(|row| row["entity_id"] == hash && row["window_duration"].as_str() == duration);
             if let Some(spent) = same.find_map(|row| row["spend"].as_f64()).filter(|spent| *spent > 0.0) {
-                self.spent.push(ExternalSpend {
+                self.spend.push(ExternalSpend {
                     scope: format!("key:{name}"),
                     quota: period.budget_name().to_owned(),
                     period: match &budget["reset_at"] {
@@ -349,7 +349,7 @@ impl Tenants {
         let quota = BudgetPeriod::parse(row["budget_duration"].as_str()).0.budget_name();
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
         if let Some(spent) = spent.filter(|_| limits::get(budgets, quota).is_some()) {
-            self.spent.push(ExternalSpend {
+            self.spend.push(ExternalSpend {
                 scope: scope.to_owned(),
                 quota: quota.to_owned(),
                 period: Some(row["budget_reset_at"].as_str().unwrap_or_default().to_owned()),

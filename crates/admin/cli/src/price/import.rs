@@ -52,7 +52,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
     } else {
         let list = context.client.call(prices::LIST.request()).await?;
         let Ok(ServedModelsReport { served, without_price }) = ServedModelsReport::deserialize(list.json()) else {
-            return Err(Failure::Refused(
+            return Err(Failure::Rejected(
                 "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };
@@ -60,7 +60,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
             Selection::for_served(&catalogue, &served).map_err(|error| import_failure(error.to_string()))?;
         // Do not report models that already have a price.
         selection.not_found.retain(|model| without_price.contains(model));
-        selection.at_nothing.retain(|model| without_price.contains(model));
+        selection.zero_priced.retain(|model| without_price.contains(model));
         selection
     };
     let catalog = selection
@@ -69,7 +69,7 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
         .map(|(model, price)| CatalogPrice { model: model.clone(), price: admin::price_input(price) });
     let body = ImportPricesRequest { prices: catalog.collect(), replace: options.replace, dry_run: options.dry_run };
     let result = context.client.call(IMPORT.with_body(&body)).await?;
-    let Selection { prices: _, not_found, at_nothing, not_taken } = &selection;
+    let Selection { prices: _, not_found, zero_priced: at_nothing, unsupported_fields: not_taken } = &selection;
     let output = ImportOutput { result: &result, not_found, at_nothing, not_taken };
     context.output.show(&output, |_| summary(&result) + &describe_skipped(&selection))
 }
@@ -121,7 +121,7 @@ fn describe_skipped(selection: &Selection) -> String {
     for (models, label) in [
         (&selection.not_found, "Not in the catalog (set a price with `gateway model price set`)"),
         (
-            &selection.at_nothing,
+            &selection.zero_priced,
             "No price in the catalog (if a model is free, run `gateway model price set MODEL --free`)",
         ),
     ] {
@@ -131,7 +131,7 @@ fn describe_skipped(selection: &Selection) -> String {
         }
     }
     let not_taken: Vec<String> =
-        selection.not_taken.iter().map(|(field, models)| format!("{field} ({models})")).collect();
+        selection.unsupported_fields.iter().map(|(field, models)| format!("{field} ({models})")).collect();
     if !not_taken.is_empty() {
         text += &format!("\nSkipped unsupported price fields (number of models): {}", not_taken.join(", "));
     }
@@ -175,7 +175,7 @@ mod tests {
         });
         let selection = Selection {
             not_found: ["llama".to_owned()].into(),
-            not_taken: [("input_cost_per_audio_token".to_owned(), 2)].into(),
+            unsupported_fields: [("input_cost_per_audio_token".to_owned(), 2)].into(),
             ..Selection::default()
         };
         let text = summary(&serde_json::from_value(result).unwrap()) + &describe_skipped(&selection);

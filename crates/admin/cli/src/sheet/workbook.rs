@@ -80,7 +80,7 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
             }
         }
         if let Some(head) = head {
-            return Ok(Sheet { head, rows });
+            return Ok(Sheet { header: head, rows });
         }
     }
     Err(format!("the spreadsheet has no column named \"{column}\". The first row must contain the column names"))
@@ -122,7 +122,7 @@ mod tests {
         let bytes = book.save_to_buffer().unwrap();
         assert!(is_workbook(&bytes));
         let read = read(bytes, "name").unwrap();
-        assert_eq!(read.head, ["name", "budget_usd", "rpm"]);
+        assert_eq!(read.header, ["name", "budget_usd", "rpm"]);
         assert_eq!(read.rows, [(6, ["Ren\u{e9}e", "1.1250", "1000"].map(str::to_owned).to_vec())]);
         assert!(super::read(b"PK\x03\x04 no book".to_vec(), "name").unwrap_err().contains("unsupported format"));
     }

@@ -63,7 +63,7 @@ pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<InvoiceLine>, Fail
     lines(&sheet).map_err(|error| Failure::Usage(format!("Cannot read {}: {error}. {export_hint}", file.display())))
 }
 
-fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<InvoiceLine>, String> {
+fn lines(Sheet { header: head, rows }: &Sheet) -> Result<Vec<InvoiceLine>, String> {
     let at = |name: &str| head.iter().position(|column| column == name);
     let day_at = DAY_COLUMNS.into_iter().find_map(at).ok_or("the file has no date column")?;
     let cost_at = COST_COLUMNS.into_iter().find_map(at);

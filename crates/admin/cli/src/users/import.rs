@@ -53,7 +53,7 @@ struct ImportReport {
 
 /// Creates a user for each row. If any row is rejected, no users are created.
 pub(super) async fn run(context: &Context, file: &Path) -> Result<(), Failure> {
-    let Sheet { head, rows } = sheet::read(file, "name")?;
+    let Sheet { header: head, rows } = sheet::read(file, "name")?;
     let (users, mut errors) = parse_users(&head, &rows);
     // Send the request even if a row was rejected locally, so that all rejected rows are reported together.
     let body =
@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context, file: &Path) -> Result<(), Failure> {
     })?;
     match error_count {
         0 => Ok(()),
-        rows => Err(Failure::Refused(format!(
+        rows => Err(Failure::Rejected(format!(
             "No users were created. Fix the {} listed above and import the file again.",
             plural(rows, "row")
         ))),

@@ -52,7 +52,7 @@ struct SyncReport {
 
 impl SyncArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let Sheet { head, rows } = sheet::read(&self.file, "name")?;
+        let Sheet { header: head, rows } = sheet::read(&self.file, "name")?;
         let (users, mut errors) = parse_users(&head, &rows);
         let client = context.client.with_min_timeout(SYNC_TIMEOUT);
         let request = |dry_run: bool| {
@@ -77,7 +77,7 @@ impl SyncArgs {
             context.output.show(&report, preview)?;
             return match report.refused.len() {
                 0 => Ok(()),
-                rows => Err(Failure::Refused(format!(
+                rows => Err(Failure::Rejected(format!(
                     "Nothing was changed. Fix the {} listed above and run the command again.",
                     plural(rows as u64, "row")
                 ))),
@@ -151,11 +151,11 @@ fn render_step(step: &SyncStep) -> [String; 3] {
 
 /// Creates a key for each user in the sheet who has none. Returns the number of keys created.
 async fn create_keys(context: &Context, path: &Path, users: &[UserRow]) -> Result<u64, Failure> {
-    let io_failure = |error: std::io::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
+    let io_failure = |error: std::io::Error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display()));
     // Create the file before any key. An existing file is rejected because other users may be able to read it.
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(io_failure)?;
     let mut sheet = csv::Writer::from_writer(file);
-    let csv_failure = |error: csv::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
+    let csv_failure = |error: csv::Error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display()));
     sheet.write_record(["name", "email", "key"]).map_err(csv_failure)?;
     let existing = context.client.list(keys::LIST.request()).await?;
     let owners: HashSet<&str> = existing.iter().filter_map(|key| key.user.as_deref()).collect();

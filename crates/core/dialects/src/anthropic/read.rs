@@ -40,7 +40,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         if type_field(&tool).is_some_and(|kind| {
             ["web_search_", "web_fetch_", "tool_search_"].iter().any(|prefix| kind.starts_with(prefix))
         }) {
-            request.left_out.push("tools".into());
+            request.omitted.push("tools".into());
         } else {
             request.tools.push(self::parse_tool(&tool)?);
         }
@@ -77,7 +77,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         }
         context.omit_rest();
     }
-    request.left_out.extend(top.into_omitted());
+    request.omitted.extend(top.into_omitted());
     Ok(request)
 }
 
@@ -207,14 +207,14 @@ fn parse_tool(tool: &JsonNode<'_>) -> Result<Tool, Error> {
 }
 
 fn parse_tool_choice(request: &mut Request, mut choice: Fields<'_>) -> Result<(), Error> {
-    request.choice = Some(match choice.require_text("type")?.as_str() {
+    request.tool_choice = Some(match choice.require_text("type")?.as_str() {
         "auto" => ToolChoice::Auto,
         "any" => ToolChoice::Any(Vec::new()),
         "tool" => ToolChoice::Any(vec![choice.require_text("name")?]),
         "none" => ToolChoice::None,
         _ => return Err(choice.unsupported_error("type")),
     });
-    request.parallel = choice.flag("disable_parallel_tool_use")?.map(|off| !off);
+    request.parallel_tool_calls = choice.flag("disable_parallel_tool_use")?.map(|off| !off);
     choice.omit_rest();
     Ok(())
 }
@@ -229,19 +229,19 @@ fn parse_thinking(mut fields: Fields<'_>) -> Result<Option<Reasoning>, Error> {
             )
         }
         "disabled" => Thinking::Off,
-        "adaptive" | "between_tools" => Thinking::Free,
+        "adaptive" | "between_tools" => Thinking::Adaptive,
         _ => return Err(fields.unsupported_error("type")),
     };
     fields.omit_rest();
-    Ok(Some(Reasoning { how: thinking, is_shown }))
+    Ok(Some(Reasoning { thinking, is_shown }))
 }
 
 fn parse_output_config(request: &mut Request, mut config: Fields<'_>) -> Result<(), Error> {
     if let Some(word) = config.text("effort")? {
         let effort = Effort::parse(&word).ok_or_else(|| config.unsupported_error("effort"))?;
         let reasoning = request.reasoning.get_or_insert_with(Reasoning::default);
-        if reasoning.how == Thinking::Free {
-            reasoning.how = Thinking::Effort(effort);
+        if reasoning.thinking == Thinking::Adaptive {
+            reasoning.thinking = Thinking::Effort(effort);
         }
     }
     if let Some(format) = config.object("format")? {

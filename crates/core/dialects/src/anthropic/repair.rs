@@ -117,27 +117,27 @@ fn repair_turn(array: &mut Array<'_>, turn: &JsonNode<'_>, is_last: bool) -> boo
         Err(_) => repair_text(content, is_unfinished),
     };
     match &written {
-        RepairOutcome::Same => array.raw(turn.raw),
-        RepairOutcome::Nothing => {}
-        RepairOutcome::Other(content) => array.object(|o| replace(o, &members, "content", content)),
+        RepairOutcome::Unchanged => array.raw(turn.raw),
+        RepairOutcome::Removed => {}
+        RepairOutcome::Replaced(content) => array.object(|o| replace(o, &members, "content", content)),
     }
-    !matches!(written, RepairOutcome::Same)
+    !matches!(written, RepairOutcome::Unchanged)
 }
 
 /// The result of repairing a value.
 enum RepairOutcome {
-    Same,
-    Nothing,
-    Other(String),
+    Unchanged,
+    Removed,
+    Replaced(String),
 }
 
 fn repair_text(raw: &str, is_unfinished: bool) -> RepairOutcome {
-    let Some(text) = json::string(raw) else { return RepairOutcome::Same };
+    let Some(text) = json::string(raw) else { return RepairOutcome::Unchanged };
     let kept = text.trim_end();
     match () {
-        () if kept.is_empty() => RepairOutcome::Nothing,
-        () if is_unfinished && kept.len() < text.len() => RepairOutcome::Other(quoted(kept)),
-        () => RepairOutcome::Same,
+        () if kept.is_empty() => RepairOutcome::Removed,
+        () if is_unfinished && kept.len() < text.len() => RepairOutcome::Replaced(quoted(kept)),
+        () => RepairOutcome::Unchanged,
     }
 }
 
@@ -148,7 +148,7 @@ enum PartContainer {
         is_unfinished: bool,
     },
     /// A tool result, which cannot contain another tool result.
-    Result,
+    ToolResult,
 }
 
 fn repair_parts(parts: &[JsonNode<'_>], container: PartContainer) -> RepairOutcome {
@@ -158,12 +158,12 @@ fn repair_parts(parts: &[JsonNode<'_>], container: PartContainer) -> RepairOutco
     let written = array_text(|array| {
         for (at, one) in parts.iter().enumerate() {
             match repair_part(one, container, is_unfinished && at + 1 == parts.len()) {
-                RepairOutcome::Same => array.raw(one.raw),
-                RepairOutcome::Nothing => {
+                RepairOutcome::Unchanged => array.raw(one.raw),
+                RepairOutcome::Removed => {
                     is_changed = true;
                     continue;
                 }
-                RepairOutcome::Other(raw) => {
+                RepairOutcome::Replaced(raw) => {
                     is_changed = true;
                     array.raw(&raw);
                 }
@@ -172,34 +172,33 @@ fn repair_parts(parts: &[JsonNode<'_>], container: PartContainer) -> RepairOutco
         }
     });
     match (is_changed, count) {
-        (false, _) => RepairOutcome::Same,
-        (true, 0) => RepairOutcome::Nothing,
-        (true, _) => RepairOutcome::Other(written),
+        (false, _) => RepairOutcome::Unchanged,
+        (true, 0) => RepairOutcome::Removed,
+        (true, _) => RepairOutcome::Replaced(written),
     }
 }
 
 fn repair_part(part: &JsonNode<'_>, container: PartContainer, is_unfinished: bool) -> RepairOutcome {
-    let Some(Members(members)) = Members::parse(part.raw) else { return RepairOutcome::Same };
+    let Some(Members(members)) = Members::parse(part.raw) else { return RepairOutcome::Unchanged };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
-    let with = |name: &str, raw: &str| RepairOutcome::Other(object_text(|o| replace(o, &members, name, raw)));
+    let with = |name: &str, raw: &str| RepairOutcome::Replaced(object_text(|o| replace(o, &members, name, raw)));
     let id = |name: &str| {
         let id = member(name).and_then(|raw| serde_json::from_str::<String>(raw).ok());
         id.and_then(|id| sanitize_name(&id, CALL_ID_MAX))
     };
     match member("type").unwrap_or_default() {
         "\"thinking\"" if member("signature").is_none_or(|raw| matches!(raw, "\"\"" | "null")) => {
-            RepairOutcome::Nothing
+            RepairOutcome::Removed
         }
         "\"text\"" => match repair_text(member("text").unwrap_or_default(), is_unfinished) {
-            RepairOutcome::Other(raw) => with("text", &raw),
+            RepairOutcome::Replaced(raw) => with("text", &raw),
             other => other,
         },
-        "\"tool_use\"" => id("id").map_or(RepairOutcome::Same, |id| with("id", &quoted(&id))),
-        "\"tool_result\"" if container != PartContainer::Result => repair_result(&members, id("tool_use_id")),
-        "\"image\"" => {
-            repair_source(member("source").unwrap_or_default()).map_or(RepairOutcome::Same, |raw| with("source", &raw))
-        }
-        _ => RepairOutcome::Same,
+        "\"tool_use\"" => id("id").map_or(RepairOutcome::Unchanged, |id| with("id", &quoted(&id))),
+        "\"tool_result\"" if container != PartContainer::ToolResult => repair_result(&members, id("tool_use_id")),
+        "\"image\"" => repair_source(member("source").unwrap_or_default())
+            .map_or(RepairOutcome::Unchanged, |raw| with("source", &raw)),
+        _ => RepairOutcome::Unchanged,
     }
 }
 
@@ -208,18 +207,18 @@ fn repair_result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Repair
     let content = members.iter().find(|(name, _)| name == "content");
     let inner = content
         .and_then(|(_, raw)| elements("content", raw).ok())
-        .map(|inner| repair_parts(&inner, PartContainer::Result));
+        .map(|inner| repair_parts(&inner, PartContainer::ToolResult));
     let content = match inner {
-        Some(RepairOutcome::Other(raw)) => Some(raw),
-        Some(RepairOutcome::Nothing) => Some("[]".to_owned()),
+        Some(RepairOutcome::Replaced(raw)) => Some(raw),
+        Some(RepairOutcome::Removed) => Some("[]".to_owned()),
         _ => None,
     };
     if id.is_none() && content.is_none() {
-        return RepairOutcome::Same;
+        return RepairOutcome::Unchanged;
     }
     let id = id.as_deref().map(quoted);
     let values = [("tool_use_id", id.as_deref()), ("content", content.as_deref())];
-    RepairOutcome::Other(object_text(|o| replace_all(o, members, values)))
+    RepairOutcome::Replaced(object_text(|o| replace_all(o, members, values)))
 }
 
 /// Returns an image source with its media type corrected, or `None` if there is nothing to correct.

@@ -8,12 +8,12 @@ use crate::{ResponseMeta, sse};
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: ResponseMeta,
-    began: bool,
+    has_started: bool,
     /// The number of blocks started so far, including the open block.
-    blocks: u64,
-    open: Option<Block>,
+    block_count: u64,
+    open_block: Option<Block>,
     has_tools: bool,
-    has_refused: bool,
+    has_refusal: bool,
     stop: Option<StopReason>,
     usage: Option<Usage>,
 }
@@ -22,11 +22,11 @@ impl Writer {
     pub(crate) fn new(meta: ResponseMeta) -> Self {
         Self {
             meta,
-            began: false,
-            blocks: 0,
-            open: None,
+            has_started: false,
+            block_count: 0,
+            open_block: None,
             has_tools: false,
-            has_refused: false,
+            has_refusal: false,
             stop: None,
             usage: None,
         }
@@ -39,7 +39,7 @@ impl Writer {
             Event::Start { .. } | Event::ProviderTool(_) | Event::Done | Event::Failed(_) => {}
             Event::Open(block) => self.start_block(block, out),
             Event::Delta(text) => self.write_delta(&text, out),
-            Event::Signature(text) if self.open == Some(Block::Thinking) => {
+            Event::Signature(text) if self.open_block == Some(Block::Thinking) => {
                 self.write_delta_event(out, |o| _ = o.text("type", "signature_delta").text("signature", &text));
             }
             Event::Signature(_) => {}
@@ -55,7 +55,7 @@ impl Writer {
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
         self.end_block(out);
-        let reason = stop_reason(self.stop.as_ref(), self.has_tools, self.has_refused);
+        let reason = stop_reason(self.stop.as_ref(), self.has_tools, self.has_refusal);
         let usage = self.usage();
         let text = object_text(|o| {
             o.text("type", "message_delta");
@@ -76,7 +76,7 @@ impl Writer {
     }
 
     fn start(&mut self, out: &mut Vec<u8>) {
-        if std::mem::replace(&mut self.began, true) {
+        if std::mem::replace(&mut self.has_started, true) {
             return;
         }
         let usage = self.usage();
@@ -94,20 +94,20 @@ impl Writer {
         self.start(out);
         self.end_block(out);
         self.has_tools |= matches!(block, Block::Tool { .. });
-        self.has_refused |= block == Block::Refusal;
-        let index = self.blocks;
-        self.blocks += 1;
+        self.has_refusal |= block == Block::Refusal;
+        let index = self.block_count;
+        self.block_count += 1;
         let text = object_text(|o| {
             o.text("type", "content_block_start").integer("index", index);
             let block_content = BlockContent { block: block.clone(), text: String::new(), signature: None };
             o.object("content_block", |o| write_block(o, &block_content));
         });
         sse::write(out, Some("content_block_start"), &text);
-        self.open = Some(block);
+        self.open_block = Some(block);
     }
 
     fn write_delta(&mut self, text: &str, out: &mut Vec<u8>) {
-        let (kind, name) = match &self.open {
+        let (kind, name) = match &self.open_block {
             Some(Block::Thinking) => ("thinking_delta", "thinking"),
             Some(Block::Tool { .. }) => ("input_json_delta", "partial_json"),
             Some(Block::Text | Block::Refusal) => ("text_delta", "text"),
@@ -119,15 +119,15 @@ impl Writer {
     fn write_delta_event(&self, out: &mut Vec<u8>, delta: impl FnOnce(&mut Object<'_>)) {
         let text = object_text(|o| {
             o.text("type", "content_block_delta")
-                .integer("index", self.blocks.saturating_sub(1))
+                .integer("index", self.block_count.saturating_sub(1))
                 .object("delta", delta);
         });
         sse::write(out, Some("content_block_delta"), &text);
     }
 
     fn end_block(&mut self, out: &mut Vec<u8>) {
-        if self.open.take().is_some() {
-            let index = self.blocks.saturating_sub(1);
+        if self.open_block.take().is_some() {
+            let index = self.block_count.saturating_sub(1);
             let text = object_text(|o| _ = o.text("type", "content_block_stop").integer("index", index));
             sse::write(out, Some("content_block_stop"), &text);
         }

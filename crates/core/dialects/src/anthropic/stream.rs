@@ -14,9 +14,9 @@ pub(crate) struct Reader {
     usage: Box<Counts>,
     /// Whether the provider ran code in a container.
     has_container: bool,
-    lanes: BlockSequencer,
+    sequencer: BlockSequencer,
     /// The initial input of each open tool call, by block index. It is used if the input does not arrive as deltas.
-    inputs: Vec<(u64, String)>,
+    initial_inputs: Vec<(u64, String)>,
 }
 
 #[derive(Deserialize)]
@@ -122,7 +122,7 @@ impl Reader {
     pub(crate) fn parse_event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut repaired = String::new();
         let step: StreamEvent<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
-        let index = step.index.unwrap_or_else(|| self.lanes.open_key().unwrap_or(0));
+        let index = step.index.unwrap_or_else(|| self.sequencer.open_key().unwrap_or(0));
         match step.r#type.as_str() {
             "message_start" => {
                 let message = step.message.ok_or("starts without a message")?;
@@ -173,7 +173,7 @@ impl Reader {
                     return Err("contains a tool call without a name");
                 };
                 let input = content.input.map(|raw| raw.get().to_owned());
-                self.inputs.extend(input.filter(|raw| raw != "{}").map(|raw| (index, raw)));
+                self.initial_inputs.extend(input.filter(|raw| raw != "{}").map(|raw| (index, raw)));
                 (Block::Tool { id, name }, None)
             }
             "server_tool_use" => {
@@ -190,12 +190,12 @@ impl Reader {
             // Ignore the results of Anthropic's server tools and future block types.
             _ => return Ok(()),
         };
-        self.lanes.start(index, Event::Open(block), out);
+        self.sequencer.start(index, Event::Open(block), out);
         for event in [
             text.filter(|text| !text.is_empty()).map(Event::Delta),
             content.signature.filter(|text| !text.is_empty()).map(Event::Signature),
         ] {
-            event.into_iter().for_each(|event| self.lanes.push(index, event, out));
+            event.into_iter().for_each(|event| self.sequencer.push(index, event, out));
         }
         Ok(())
     }
@@ -207,32 +207,32 @@ impl Reader {
             (_, Some(_)) => Some(Block::Thinking),
             _ => None,
         };
-        if let Some(block) = block.filter(|_| !self.lanes.contains(index)) {
-            self.lanes.start(index, Event::Open(block), out);
+        if let Some(block) = block.filter(|_| !self.sequencer.contains(index)) {
+            self.sequencer.start(index, Event::Open(block), out);
         }
         let event = match delta.r#type.as_deref() {
             Some("signature_delta") => delta.signature.map(Event::Signature),
             Some("input_json_delta") => {
-                self.inputs.retain(|(other, _)| *other != index);
+                self.initial_inputs.retain(|(other, _)| *other != index);
                 delta.partial_json.filter(|text| !text.is_empty()).map(Event::Delta)
             }
             _ => delta.text.or(delta.thinking).filter(|text| !text.is_empty()).map(Event::Delta),
         };
-        event.into_iter().for_each(|event| self.lanes.push(index, event, out));
+        event.into_iter().for_each(|event| self.sequencer.push(index, event, out));
     }
 
     fn end_block(&mut self, index: u64, out: &mut Vec<Event>) {
-        if let Some(at) = self.inputs.iter().position(|(other, _)| *other == index) {
-            self.lanes.push(index, Event::Delta(self.inputs.remove(at).1), out);
+        if let Some(at) = self.initial_inputs.iter().position(|(other, _)| *other == index) {
+            self.sequencer.push(index, Event::Delta(self.initial_inputs.remove(at).1), out);
         }
-        self.lanes.end(index, out);
+        self.sequencer.end(index, out);
     }
 
     fn end_all(&mut self, out: &mut Vec<Event>) {
-        for (index, input) in std::mem::take(&mut self.inputs) {
-            self.lanes.push(index, Event::Delta(input), out);
+        for (index, input) in std::mem::take(&mut self.initial_inputs) {
+            self.sequencer.push(index, Event::Delta(input), out);
         }
-        self.lanes.end_all(out);
+        self.sequencer.end_all(out);
     }
 
     fn record_usage(&mut self, counts: Option<Counts>, out: &mut Vec<Event>) {

@@ -51,7 +51,7 @@ pub(crate) fn write_request(
             o.object("thinking", |o| match thinking {
                 ThinkingConfig::Budget(tokens) => _ = o.text("type", "enabled").integer("budget_tokens", *tokens),
                 ThinkingConfig::Off(word) => _ = o.text("type", word),
-                ThinkingConfig::Free { is_shown, .. } => {
+                ThinkingConfig::Adaptive { is_shown, .. } => {
                     o.text("type", "adaptive");
                     if *is_shown {
                         o.text("display", "summarized");
@@ -59,7 +59,7 @@ pub(crate) fn write_request(
                 }
             });
         }
-        let effort = if let Some(ThinkingConfig::Free { effort, .. }) = thinking { effort } else { None };
+        let effort = if let Some(ThinkingConfig::Adaptive { effort, .. }) = thinking { effort } else { None };
         let schema =
             if let Format::Schema { schema, .. } = &request.format { Some(close_objects(schema)) } else { None };
         if effort.is_some() || schema.is_some() {
@@ -85,24 +85,24 @@ enum ThinkingConfig {
     Budget(u64),
     Off(&'static str),
     /// Adaptive thinking, optionally guided by an effort level.
-    Free {
+    Adaptive {
         effort: Option<&'static str>,
         is_shown: bool,
     },
 }
 
 fn thinking_config(request: &Request, profile: Profile, output_max: u64) -> Option<ThinkingConfig> {
-    let Reasoning { how: thinking, is_shown } = request.reasoning?;
+    let Reasoning { thinking, is_shown } = request.reasoning?;
     let model = profile.model;
     if model.thinking != ThinkingStyle::Effort {
         return budget(request, thinking, output_max).map(ThinkingConfig::Budget);
     }
     // Tool use can be forced only if thinking is off.
-    let is_forced = matches!(request.choice, Some(ToolChoice::Any(_)));
+    let is_forced = matches!(request.tool_choice, Some(ToolChoice::Any(_)));
     match thinking {
         _ if is_forced => model.off.as_deref().map(ThinkingConfig::Off),
         Thinking::Off => model.effort(thinking).map(ThinkingConfig::Off),
-        thinking => Some(ThinkingConfig::Free { effort: model.effort(thinking), is_shown: is_shown == Some(true) }),
+        thinking => Some(ThinkingConfig::Adaptive { effort: model.effort(thinking), is_shown: is_shown == Some(true) }),
     }
 }
 
@@ -112,11 +112,11 @@ fn thinking_config(request: &Request, profile: Profile, output_max: u64) -> Opti
 /// thinking, which happens when tool use is forced and in the middle of a turn that started without thinking.
 fn budget(request: &Request, thinking: Thinking, output_max: u64) -> Option<u64> {
     let wanted = match thinking {
-        Thinking::Off | Thinking::Free => return None,
+        Thinking::Off | Thinking::Adaptive => return None,
         Thinking::Budget(tokens) => tokens,
         Thinking::Effort(effort) => effort.budget(),
     };
-    let is_forced = matches!(request.choice, Some(ToolChoice::Any(_)));
+    let is_forced = matches!(request.tool_choice, Some(ToolChoice::Any(_)));
     let budget = wanted.max(BUDGET_MIN).min(output_max.saturating_sub(1));
     (budget >= BUDGET_MIN && !is_forced && !is_mid_turn(request)).then_some(budget)
 }
@@ -139,18 +139,18 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
             tools.object(|o| self::write_tool(o, tool));
         }
     });
-    let only_one = request.parallel == Some(false);
-    if request.choice.is_none() && !only_one {
+    let only_one = request.parallel_tool_calls == Some(false);
+    if request.tool_choice.is_none() && !only_one {
         return;
     }
     o.object("tool_choice", |o| {
-        match &request.choice {
+        match &request.tool_choice {
             None | Some(ToolChoice::Auto) => o.text("type", "auto"),
             Some(ToolChoice::None) => o.text("type", "none"),
             Some(ToolChoice::Any(names)) if names.len() == 1 => o.text("type", "tool").text("name", &names[0]),
             Some(ToolChoice::Any(_)) => o.text("type", "any"),
         };
-        if only_one && request.choice != Some(ToolChoice::None) {
+        if only_one && request.tool_choice != Some(ToolChoice::None) {
             o.flag("disable_parallel_tool_use", true);
         }
     });
@@ -169,7 +169,7 @@ fn write_tool(o: &mut Object<'_>, tool: &Tool) {
 
 /// Writes all system content to the `system` field, because Anthropic expects it in one place.
 fn write_system(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
-    if parts.iter().any(|part| !matches!(part, Part::Text(_) | Part::Mark(_))) {
+    if parts.iter().any(|part| !matches!(part, Part::Text(_) | Part::CacheBreakpoint(_))) {
         return Err(unsupported_error("messages.content"));
     }
     if parts.is_empty() { Ok(()) } else { write_blocks(o, "system", parts).map(drop) }
@@ -188,7 +188,7 @@ fn write_message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)
 fn move_results_first(parts: &mut Vec<&Part>) {
     let mut is_result = false;
     let (results, others): (Vec<&Part>, Vec<&Part>) = parts.drain(..).partition(|part| {
-        is_result = matches!(part, Part::ToolResult { .. }) || is_result && matches!(part, Part::Mark(_));
+        is_result = matches!(part, Part::ToolResult { .. }) || is_result && matches!(part, Part::CacheBreakpoint(_));
         is_result
     });
     parts.extend(results.into_iter().chain(others));
@@ -197,7 +197,11 @@ fn move_results_first(parts: &mut Vec<&Part>) {
 /// Writes `parts` as an array of content blocks. Returns whether any block was written.
 fn write_blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error> {
     o.try_array(name, parts.iter().enumerate(), |array, (at, part)| {
-        write_block(array, part, if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark) } else { None })
+        write_block(
+            array,
+            part,
+            if let Some(Part::CacheBreakpoint(mark)) = parts.get(at + 1) { Some(mark) } else { None },
+        )
     })
 }
 
@@ -232,7 +236,7 @@ fn write_block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result
             o.text("type", "thinking").text("thinking", text).text("signature", signature);
         }),
         // Thinking blocks from earlier turns are optional, and unsigned blocks must be omitted.
-        Part::Thinking { signature: None, .. } | Part::Mark(_) => {}
+        Part::Thinking { signature: None, .. } | Part::CacheBreakpoint(_) => {}
         Part::Redacted(data) => array.object(|o| _ = o.text("type", "redacted_thinking").text("data", data)),
     }
     Ok(())

@@ -85,7 +85,7 @@ pub enum ImageOption<T> {
     /// The value is `auto`, is not recognized, or is given twice.
     Unknown,
     /// The value is known.
-    Is(T),
+    Known(T),
 }
 
 impl ImageOptions {
@@ -95,7 +95,9 @@ impl ImageOptions {
     /// Reads a size such as `1024x1536` and a quality such as `hd`.
     pub fn parse(size: Option<&str>, quality: Option<&str>) -> Self {
         fn parse_option<T>(text: Option<&str>, parse: impl Fn(&str) -> Option<T>) -> ImageOption<T> {
-            text.map_or(ImageOption::Omitted, |text| parse(text.trim()).map_or(ImageOption::Unknown, ImageOption::Is))
+            text.map_or(ImageOption::Omitted, |text| {
+                parse(text.trim()).map_or(ImageOption::Unknown, ImageOption::Known)
+            })
         }
         let sides = |size: &str| {
             let (width, height) = size.split_once(['x', 'X'])?;
@@ -110,7 +112,7 @@ impl ImageOptions {
         match self.size {
             ImageOption::Omitted => None,
             ImageOption::Unknown => Some("auto".to_owned()),
-            ImageOption::Is((width, height)) => Some(format!("{width}x{height}")),
+            ImageOption::Known((width, height)) => Some(format!("{width}x{height}")),
         }
     }
 
@@ -119,7 +121,7 @@ impl ImageOptions {
         match self.quality {
             ImageOption::Omitted => None,
             ImageOption::Unknown => Some("auto"),
-            ImageOption::Is(index) => Self::QUALITIES.get(usize::from(index)).copied(),
+            ImageOption::Known(index) => Self::QUALITIES.get(usize::from(index)).copied(),
         }
     }
 
@@ -127,8 +129,8 @@ impl ImageOptions {
     #[must_use]
     pub fn with_reported(self, reported: Self) -> Self {
         Self {
-            size: if matches!(reported.size, ImageOption::Is(_)) { reported.size } else { self.size },
-            quality: if matches!(reported.quality, ImageOption::Is(_)) { reported.quality } else { self.quality },
+            size: if matches!(reported.size, ImageOption::Known(_)) { reported.size } else { self.size },
+            quality: if matches!(reported.quality, ImageOption::Known(_)) { reported.quality } else { self.quality },
         }
     }
 }

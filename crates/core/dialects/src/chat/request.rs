@@ -13,9 +13,9 @@ use std::collections::{HashMap, HashSet};
 pub(crate) struct Request {
     pub(crate) turns: Vec<Turn>,
     pub(crate) tools: Vec<Tool>,
-    pub(crate) choice: Option<ToolChoice>,
+    pub(crate) tool_choice: Option<ToolChoice>,
     /// Whether several tools may be called in one turn.
-    pub(crate) parallel: Option<bool>,
+    pub(crate) parallel_tool_calls: Option<bool>,
     pub(crate) sampling: Sampling,
     pub(crate) stop: Vec<String>,
     pub(crate) format: Format,
@@ -28,7 +28,7 @@ pub(crate) struct Request {
     pub(crate) bytes: usize,
     /// The omitted fields. Only the provider of the client's format supports them, and the client can work without
     /// them.
-    pub(crate) left_out: Vec<Cow<'static, str>>,
+    pub(crate) omitted: Vec<Cow<'static, str>>,
 }
 
 /// The consecutive content from one role in a conversation.
@@ -66,7 +66,7 @@ pub(crate) enum Part {
     Refusal(Text),
     /// An Anthropic cache breakpoint. Contains the raw `cache_control` value, which sets how long the prompt up to this
     /// point is cached.
-    Mark(String),
+    CacheBreakpoint(String),
 }
 
 /// A tool call.
@@ -186,7 +186,7 @@ pub(crate) enum Format {
 /// The reasoning settings of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reasoning {
-    pub(crate) how: Thinking,
+    pub(crate) thinking: Thinking,
     /// Whether the client wants the reasoning included in the response.
     pub(crate) is_shown: Option<bool>,
 }
@@ -196,7 +196,7 @@ pub(crate) struct Reasoning {
 pub(crate) enum Thinking {
     /// The model decides how much to reason.
     #[default]
-    Free,
+    Adaptive,
     Off,
     /// A maximum number of reasoning tokens.
     Budget(u64),
@@ -210,7 +210,7 @@ pub(crate) enum Effort {
     Low,
     Medium,
     High,
-    Extra,
+    ExtraHigh,
 }
 
 impl Effort {
@@ -221,7 +221,7 @@ impl Effort {
             "low" => Self::Low,
             "medium" => Self::Medium,
             "high" => Self::High,
-            "xhigh" | "max" => Self::Extra,
+            "xhigh" | "max" => Self::ExtraHigh,
             _ => return None,
         })
     }
@@ -235,7 +235,7 @@ impl Effort {
             Self::Minimal | Self::Low => 1_024,
             Self::Medium => 8_192,
             Self::High => 24_576,
-            Self::Extra => 32_768,
+            Self::ExtraHigh => 32_768,
         }
     }
 
@@ -245,7 +245,7 @@ impl Effort {
             0..=1_024 => Self::Low,
             1_025..=8_192 => Self::Medium,
             8_193..=24_576 => Self::High,
-            _ => Self::Extra,
+            _ => Self::ExtraHigh,
         }
     }
 }
@@ -286,7 +286,7 @@ impl Request {
     /// Returns the tools that the model may call. If the tool choice names several tools, only those tools are
     /// returned.
     pub(crate) fn allowed_tools(&self) -> impl Iterator<Item = &Tool> {
-        let named: HashSet<&str> = match &self.choice {
+        let named: HashSet<&str> = match &self.tool_choice {
             Some(ToolChoice::Any(names)) if names.len() > 1 => names.iter().map(String::as_str).collect(),
             _ => HashSet::new(),
         };

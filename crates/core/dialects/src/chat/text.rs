@@ -21,7 +21,7 @@ impl Text {
         let inside = raw.strip_prefix('"')?.strip_suffix('"')?;
         let may_be_half = |at: usize| matches!(inside.as_bytes().get(at + 2), Some(b'd' | b'D'));
         if UNICODE_ESCAPE.find_iter(inside.as_bytes()).any(may_be_half) {
-            json_string::read(inside)?;
+            json_string::decode(inside)?;
         }
         Some(Self(raw.to_owned()))
     }

@@ -41,7 +41,7 @@ pub struct Usage {
     /// The size and quality of generated images.
     pub image_options: ImageOptions,
     /// For a hit in the gateway's response cache, the percentage of the price that is charged.
-    pub repeated_at_percent: Option<u8>,
+    pub cache_hit_price_percent: Option<u8>,
     /// Calls of provider-run tools.
     pub hosted: HostedCalls,
     /// Calls of other models that the provider made for this response. Their tokens are not in the counts above.
@@ -288,7 +288,7 @@ pub(crate) struct BillingExtras {
     /// Whether the provider also bills something that the gateway cannot quantify.
     pub(crate) is_incomplete: bool,
     billed_as: BillingTier,
-    is_unknown_class: bool,
+    is_unknown_tier: bool,
 }
 
 impl BillingExtras {
@@ -296,7 +296,7 @@ impl BillingExtras {
     pub(crate) fn set_tier(&mut self, word: &str) {
         let class = BillingTier::parse(word);
         let is_known = class.is_some_and(|class| class != BillingTier::Unknown);
-        (self.billed_as, self.is_unknown_class) = (class.unwrap_or_default(), !is_known);
+        (self.billed_as, self.is_unknown_tier) = (class.unwrap_or_default(), !is_known);
     }
 
     /// Returns the token counts combined with these billing details.
@@ -305,7 +305,7 @@ impl BillingExtras {
             hosted: self.hosted.max(tokens.hosted),
             billed_as: self.billed_as,
             in_region: self.in_region,
-            is_incomplete: tokens.is_incomplete || self.is_incomplete || self.is_unknown_class,
+            is_incomplete: tokens.is_incomplete || self.is_incomplete || self.is_unknown_tier,
             ..tokens
         }
     }

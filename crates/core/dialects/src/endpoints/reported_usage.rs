@@ -25,7 +25,7 @@ impl ReportedUsage {
     }
 
     fn from_members(kind: &EndpointKind, members: &Members<'_>) -> Self {
-        let amount = kind.told.iter().find_map(|pointer| number(members, pointer));
+        let amount = kind.amount_pointers.iter().find_map(|pointer| number(members, pointer));
         let scale = if kind.unit == Unit::Second { 1_000.0 } else { 1.0 };
         // Subtract an epsilon so that floating-point error does not round up to an extra millisecond.
         let amount = amount.map(|amount| (amount * scale - 1e-6).ceil() as u64);
@@ -89,12 +89,12 @@ fn tokens(usage: &Value) -> Option<Usage> {
 /// same way as a chat stream.
 pub fn read_event(kind: &EndpointKind, data: &[u8], seen: &mut ResponseSummary) -> EventAction {
     seen.done |= data == b"[DONE]";
-    let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return EventAction::All };
+    let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return EventAction::Forward };
     let reported = ReportedUsage::from_members(kind, &members);
     let name = member(&members, "type").unwrap_or_default();
     let is_image = kind.unit == Unit::Image && name.ends_with(".completed\"");
     seen.finished |= is_image || name.ends_with(".done\"");
-    let before = std::mem::take(&mut seen.told);
+    let before = std::mem::take(&mut seen.endpoint_usage);
     let tokens = match (before.tokens, reported.tokens) {
         // Each image reports the shared prompt again.
         (Some(earlier), Some(now)) if is_image => Some(Usage {
@@ -105,7 +105,7 @@ pub fn read_event(kind: &EndpointKind, data: &[u8], seen: &mut ResponseSummary) 
         (earlier, now) => now.or(earlier),
     };
     let amount = if is_image { Some(before.amount.unwrap_or(0) + 1) } else { reported.amount.or(before.amount) };
-    seen.told =
+    seen.endpoint_usage =
         ReportedUsage { tokens, amount, image_options: before.image_options.with_reported(reported.image_options) };
-    EventAction::All
+    EventAction::Forward
 }

@@ -20,22 +20,22 @@ pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<
         // The candidates that `best_of` discards are also generated and billed.
         "n" | "best_of" if kind.is_like_chat() => Some(TopField::Choices),
         "service_tier" => Some(TopField::ServiceTier),
-        _ if kind.cap == Some(name) => kind.cap.map(TopField::Cap),
+        _ if kind.output_cap_field == Some(name) => kind.output_cap_field.map(TopField::Cap),
         _ => {
             let among = |names: &[&'static str]| names.iter().copied().find(|known| *known == name);
-            among(kind.texts)
+            among(kind.text_fields)
                 .map(TopField::Prompt)
-                .or_else(|| among(kind.needs).map(TopField::Other))
+                .or_else(|| among(kind.required_fields).map(TopField::Other))
                 .or_else(|| litellm_fields::classify(name))
         }
     };
     let mut outline = request_outline::read_kind(kind, body, named)?;
-    if outline.head.model.is_empty() {
+    if outline.params.model.is_empty() {
         let model = kind.default_model.ok_or_else(|| Error::invalid("model", "You must provide a model parameter."))?;
-        model.clone_into(&mut outline.head.model);
+        model.clone_into(&mut outline.params.model);
     }
-    if let [first, ..] = kind.needs
-        && kind.needs.iter().all(|name| outline.member(body, name).is_none())
+    if let [first, ..] = kind.required_fields
+        && kind.required_fields.iter().all(|name| outline.member(body, name).is_none())
     {
         return Err(Error::invalid(*first, format!("Missing required parameter: '{first}'.")));
     }
@@ -43,7 +43,7 @@ pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<
         let prompts =
             outline.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| count_prompts(raw)).max();
         outline.prompt_count = prompts.unwrap_or(1);
-        outline.head.choices = outline.head.choices.saturating_mul(outline.prompt_count);
+        outline.params.choices = outline.params.choices.saturating_mul(outline.prompt_count);
     }
     Ok(outline)
 }
@@ -64,7 +64,7 @@ pub fn is_unreadable(outline: &RequestOutline, body: &[u8]) -> bool {
     let opens_conversation = *kind == REALTIME && outline.member(body, "response").is_none();
     let has =
         |raw: &str| is_numbers(raw) || elements("", raw).is_ok_and(|all| all.iter().any(|one| is_numbers(one.raw)));
-    kind.sent == RequestEncoding::Form
+    kind.encoding == RequestEncoding::Form
         || kind.unit == Unit::Page
         || opens_conversation
         || outline.prompts(body).any(|(_, raw)| has(raw))
@@ -77,7 +77,7 @@ pub fn build_upstream_body(
     body: &Bytes,
     changes: RequestChanges<'_>,
 ) -> UpstreamBody {
-    let changes = RequestChanges { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
+    let changes = RequestChanges { output_field: kind.output_cap_field.unwrap_or("max_tokens"), ..changes };
     UpstreamBody { body: splice::splice(outline, body, changes).0, ..UpstreamBody::default() }
 }
 

@@ -12,29 +12,33 @@ use crate::chat::{ImageOption, ImageOptions};
 pub static KINDS: [&EndpointKind; 17] = [
     &EndpointKind {
         wire: Wire::Chat,
-        needs: &["prompt"],
-        texts: &["prompt", "suffix"],
-        cap: Some("max_tokens"),
+        required_fields: &["prompt"],
+        text_fields: &["prompt", "suffix"],
+        output_cap_field: Some("max_tokens"),
         unit: Unit::Token,
         ..default_kind("completions", "/completions", Scope::Chat)
     },
-    &EndpointKind { sent: RequestEncoding::Json, needs: &["prompt"], ..image_kind("images", "/images/generations") },
-    &EndpointKind { needs: &["image", "image[]", "images"], ..image_kind("image_edits", "/images/edits") },
-    &EndpointKind { needs: &["image"], ..image_kind("image_variations", "/images/variations") },
     &EndpointKind {
-        texts: &["input", "instructions"],
+        encoding: RequestEncoding::Json,
+        required_fields: &["prompt"],
+        ..image_kind("images", "/images/generations")
+    },
+    &EndpointKind { required_fields: &["image", "image[]", "images"], ..image_kind("image_edits", "/images/edits") },
+    &EndpointKind { required_fields: &["image"], ..image_kind("image_variations", "/images/variations") },
+    &EndpointKind {
+        text_fields: &["input", "instructions"],
         unit: Unit::Character,
-        worst: estimate_speech,
-        gives: OutputKind::Sound,
+        estimate_worst_case: estimate_speech,
+        output: OutputKind::Audio,
         ..default_kind("speech", "/audio/speech", Scope::Audio)
     },
     &audio_input_kind("transcriptions", "/audio/transcriptions"),
     &audio_input_kind("translations", "/audio/translations"),
     &EndpointKind {
-        needs: &["documents"],
-        texts: &["query", "documents"],
-        told: &["/meta/billed_units/search_units"],
-        worst: estimate_rerank,
+        required_fields: &["documents"],
+        text_fields: &["query", "documents"],
+        amount_pointers: &["/meta/billed_units/search_units"],
+        estimate_worst_case: estimate_rerank,
         ..default_kind("rerank", "/rerank", Scope::Embeddings)
     },
     &EndpointKind {
@@ -42,9 +46,9 @@ pub static KINDS: [&EndpointKind; 17] = [
         ..default_kind("moderations", "/moderations", Scope::Chat)
     },
     &EndpointKind {
-        needs: &["text_2", "documents", "items", "data_2"],
-        texts: &["text_1", "queries", "data_1", "text_2", "documents", "items", "data_2"],
-        worst: estimate_score,
+        required_fields: &["text_2", "documents", "items", "data_2"],
+        text_fields: &["text_1", "queries", "data_1", "text_2", "documents", "items", "data_2"],
+        estimate_worst_case: estimate_score,
         ..default_kind("score", "/score", Scope::Embeddings)
     },
     &vllm_kind("classify", "/classify", &["input", "messages"]),
@@ -52,13 +56,13 @@ pub static KINDS: [&EndpointKind; 17] = [
     &lookup_kind("tokenize", "/tokenize", &["prompt", "messages"]),
     &lookup_kind("detokenize", "/detokenize", &["tokens"]),
     &EndpointKind {
-        needs: &["document"],
-        texts: &[],
+        required_fields: &["document"],
+        text_fields: &[],
         unit: Unit::Page,
-        told: &["/usage_info/pages_processed"],
-        worst: estimate_ocr,
+        amount_pointers: &["/usage_info/pages_processed"],
+        estimate_worst_case: estimate_ocr,
         // A document is usually referenced by URL, and the content at that URL can change.
-        is_repeatable: false,
+        is_cacheable: false,
         ..default_kind("ocr", "/ocr", Scope::Images)
     },
     &REALTIME,
@@ -67,22 +71,22 @@ pub static KINDS: [&EndpointKind; 17] = [
 
 /// The endpoint type for opening a realtime voice session and for each response in the session.
 pub static REALTIME: EndpointKind = EndpointKind {
-    sent: RequestEncoding::Socket,
+    encoding: RequestEncoding::Socket,
     wire: Wire::Chat,
-    needs: &[],
-    texts: &["response"],
-    cap: Some("max_output_tokens"),
+    required_fields: &[],
+    text_fields: &["response"],
+    output_cap_field: Some("max_output_tokens"),
     unit: Unit::Token,
-    worst: estimate_realtime,
-    is_repeatable: false,
+    estimate_worst_case: estimate_realtime,
+    is_cacheable: false,
     ..default_kind("realtime", "/realtime", Scope::Audio)
 };
 
 /// The endpoint type for transcription in a realtime session, which uses a separately billed model.
 pub static REALTIME_TRANSCRIPTION: EndpointKind = EndpointKind {
-    sent: RequestEncoding::Socket,
-    needs: &[],
-    is_repeatable: false,
+    encoding: RequestEncoding::Socket,
+    required_fields: &[],
+    is_cacheable: false,
     ..audio_input_kind("realtime_transcription", "/realtime")
 };
 
@@ -91,55 +95,60 @@ const fn default_kind(name: &'static str, path: &'static str, scope: Scope) -> E
     EndpointKind {
         name,
         path,
-        is_beside_version: false,
-        sent: RequestEncoding::Json,
+        is_unversioned: false,
+        encoding: RequestEncoding::Json,
         wire: Wire::Embeddings,
         scope,
         default_model: None,
-        needs: &["input"],
-        texts: &["input"],
-        cap: None,
+        required_fields: &["input"],
+        text_fields: &["input"],
+        output_cap_field: None,
         unit: Unit::Request,
-        told: &[],
-        worst: estimate_single,
-        gives: OutputKind::Text,
-        is_repeatable: true,
+        amount_pointers: &[],
+        estimate_worst_case: estimate_single,
+        output: OutputKind::Text,
+        is_cacheable: true,
     }
 }
 
 const fn image_kind(name: &'static str, path: &'static str) -> EndpointKind {
     EndpointKind {
-        sent: RequestEncoding::Form,
+        encoding: RequestEncoding::Form,
         default_model: Some("dall-e-2"),
-        texts: &["prompt"],
+        text_fields: &["prompt"],
         unit: Unit::Image,
-        told: &["/data"],
-        worst: estimate_images,
-        gives: OutputKind::Pictures,
+        amount_pointers: &["/data"],
+        estimate_worst_case: estimate_images,
+        output: OutputKind::Images,
         // Image URLs expire after an hour, and a client that repeats a request wants a different image.
-        is_repeatable: false,
+        is_cacheable: false,
         ..default_kind(name, path, Scope::Images)
     }
 }
 
 const fn audio_input_kind(name: &'static str, path: &'static str) -> EndpointKind {
     EndpointKind {
-        sent: RequestEncoding::Form,
-        needs: &["file"],
-        texts: &["prompt"],
+        encoding: RequestEncoding::Form,
+        required_fields: &["file"],
+        text_fields: &["prompt"],
         unit: Unit::Second,
-        told: &["/usage/seconds", "/usage/prompt_audio_seconds", "/duration"],
-        worst: estimate_audio_input,
+        amount_pointers: &["/usage/seconds", "/usage/prompt_audio_seconds", "/duration"],
+        estimate_worst_case: estimate_audio_input,
         ..default_kind(name, path, Scope::Audio)
     }
 }
 
 const fn vllm_kind(name: &'static str, path: &'static str, texts: &'static [&'static str]) -> EndpointKind {
-    EndpointKind { is_beside_version: true, needs: texts, texts, ..default_kind(name, path, Scope::Embeddings) }
+    EndpointKind {
+        is_unversioned: true,
+        required_fields: texts,
+        text_fields: texts,
+        ..default_kind(name, path, Scope::Embeddings)
+    }
 }
 
 const fn lookup_kind(name: &'static str, path: &'static str, needs: &'static [&'static str]) -> EndpointKind {
-    EndpointKind { scope: Scope::Chat, texts: &[], gives: OutputKind::Lookup, ..vllm_kind(name, path, needs) }
+    EndpointKind { scope: Scope::Chat, text_fields: &[], output: OutputKind::Lookup, ..vllm_kind(name, path, needs) }
 }
 
 fn estimate_single(request: &RequestView<'_>) -> WorstCaseUsage {
@@ -153,7 +162,7 @@ pub const IMAGE_INPUT_TOKENS: u64 = 6_500;
 /// that at `medium` and a fifteenth at `low` (same source). The reservation is twice that, to allow for later models.
 pub fn image_output_tokens(options: ImageOptions) -> u64 {
     let pixels = match options.size {
-        ImageOption::Is((width, height)) => (u64::from(width) * u64::from(height)).min(1 << 26),
+        ImageOption::Known((width, height)) => (u64::from(width) * u64::from(height)).min(1 << 26),
         ImageOption::Omitted | ImageOption::Unknown => 1_536 * 1_024,
     };
     let pixels_per_token = match options.quality_text() {
@@ -166,10 +175,10 @@ pub fn image_output_tokens(options: ImageOptions) -> u64 {
 
 fn estimate_images(request: &RequestView<'_>) -> WorstCaseUsage {
     let images = request.number("n").map_or(1, |n| n.ceil() as u64).max(1);
-    let read = (request.attached.files + request.length("images").unwrap_or(0)).saturating_mul(IMAGE_INPUT_TOKENS);
+    let read = (request.attachments.files + request.length("images").unwrap_or(0)).saturating_mul(IMAGE_INPUT_TOKENS);
     WorstCaseUsage {
         amount: images,
-        sure: None,
+        known_amount: None,
         prompt: request.text_tokens(),
         media_prompt: read,
         completion: images.saturating_mul(image_output_tokens(request.image_options())),
@@ -192,10 +201,10 @@ fn estimate_speech(request: &RequestView<'_>) -> WorstCaseUsage {
 /// Returns the worst-case usage of a request with audio input. A token-priced model uses up to 20 input tokens per
 /// second of audio, and speech stays below 10 text tokens per second.
 fn estimate_audio_input(request: &RequestView<'_>) -> WorstCaseUsage {
-    let milliseconds = request.attached.milliseconds;
+    let milliseconds = request.attachments.milliseconds;
     WorstCaseUsage {
         amount: milliseconds,
-        sure: (!request.attached.is_guessed).then_some(milliseconds),
+        known_amount: (!request.attachments.is_duration_estimated).then_some(milliseconds),
         prompt: request.text_tokens(),
         media_prompt: milliseconds.div_ceil(50),
         completion: milliseconds.div_ceil(100),
@@ -205,7 +214,7 @@ fn estimate_audio_input(request: &RequestView<'_>) -> WorstCaseUsage {
 /// Returns the worst-case usage of a realtime response, which takes the entire conversation as input again.
 fn estimate_realtime(request: &RequestView<'_>) -> WorstCaseUsage {
     WorstCaseUsage {
-        prompt: request.text_tokens().saturating_add(request.attached.tokens),
+        prompt: request.text_tokens().saturating_add(request.attachments.tokens),
         ..WorstCaseUsage::exactly(0)
     }
 }
@@ -237,5 +246,5 @@ fn estimate_score(request: &RequestView<'_>) -> WorstCaseUsage {
 fn estimate_ocr(request: &RequestView<'_>) -> WorstCaseUsage {
     let is_image = request.value("document").is_some_and(|document| document["type"] == "image_url");
     let amount = if is_image { 1 } else { request.length("pages").filter(|pages| *pages > 0).unwrap_or(1_000) };
-    WorstCaseUsage { amount, sure: is_image.then_some(1), ..WorstCaseUsage::exactly(0) }
+    WorstCaseUsage { amount, known_amount: is_image.then_some(1), ..WorstCaseUsage::exactly(0) }
 }

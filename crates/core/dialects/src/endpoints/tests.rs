@@ -62,7 +62,7 @@ fn every_endpoint_reserves_its_worst_case_and_is_charged_as_reported() {
     for (name, request, answer, held, charged) in CASES {
         let measure = measure(name, request, Attachments { milliseconds: 2_500, ..Attachments::default() });
         let used = measure.final_usage(&ReportedUsage::parse(kind(name), answer.as_bytes()), false, true);
-        assert_eq!((amount(measure.worst), (amount(used.clone()), used.total())), (held, charged), "{name}");
+        assert_eq!((amount(measure.worst_case), (amount(used.clone()), used.total())), (held, charged), "{name}");
         assert_eq!(used.basis, UsageBasis::Reported, "{name}");
         assert_eq!(EndpointKind::from_number(kind(name).number()), Some(kind(name)));
     }
@@ -73,7 +73,7 @@ fn unreported_usage_is_an_estimate_where_the_price_depends_on_it() {
     let by_size = measure(
         "transcriptions",
         r#""file":{}"#,
-        Attachments { milliseconds: 9, is_guessed: true, ..Attachments::default() },
+        Attachments { milliseconds: 9, is_duration_estimated: true, ..Attachments::default() },
     );
     assert_eq!(by_size.final_usage(&ReportedUsage::default(), false, true).basis, UsageBasis::Counted);
     assert_eq!(
@@ -98,7 +98,7 @@ fn each_prompt_of_a_completion_has_its_choices() {
     ] {
         let body = format!(r#"{{"model":"m",{members}}}"#);
         assert_eq!(
-            Wire::parse_outline(&Route::from_kind(kind("completions")), body.as_bytes()).unwrap().head.choices,
+            Wire::parse_outline(&Route::from_kind(kind("completions")), body.as_bytes()).unwrap().params.choices,
             choices
         );
     }

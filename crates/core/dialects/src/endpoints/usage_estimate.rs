@@ -19,7 +19,7 @@ pub struct Attachments {
     /// The total duration of the audio, in milliseconds.
     pub milliseconds: u64,
     /// Whether the duration was estimated from the file size.
-    pub is_guessed: bool,
+    pub is_duration_estimated: bool,
     /// The number of conversation tokens stored at the provider.
     pub tokens: u64,
 }
@@ -30,7 +30,7 @@ pub(super) struct RequestView<'a> {
     kind: &'static EndpointKind,
     members: Members<'a>,
     tokenizer: Tokenizer,
-    pub(super) attached: Attachments,
+    pub(super) attachments: Attachments,
 }
 
 /// The worst-case usage to reserve for a request.
@@ -38,7 +38,7 @@ pub(super) struct WorstCaseUsage {
     /// The quantity in the endpoint type's unit.
     pub(super) amount: u64,
     /// The quantity to charge if the response reports none, provided that the request determines it.
-    pub(super) sure: Option<u64>,
+    pub(super) known_amount: Option<u64>,
     /// The number of text input tokens.
     pub(super) prompt: u64,
     /// The number of audio or image input tokens.
@@ -49,7 +49,7 @@ pub(super) struct WorstCaseUsage {
 
 impl WorstCaseUsage {
     pub(super) fn exactly(amount: u64) -> Self {
-        Self { amount, sure: Some(amount), prompt: 0, media_prompt: 0, completion: 0 }
+        Self { amount, known_amount: Some(amount), prompt: 0, media_prompt: 0, completion: 0 }
     }
 }
 
@@ -102,7 +102,7 @@ impl RequestView<'_> {
 
     /// Returns the total token count of all input texts.
     pub(super) fn text_tokens(&self) -> u64 {
-        self.kind.texts.iter().flat_map(|name| self.tokens_per_text(name)).sum()
+        self.kind.text_fields.iter().flat_map(|name| self.tokens_per_text(name)).sum()
     }
 
     fn tokens(&self, raw: &str) -> u64 {
@@ -121,8 +121,8 @@ pub struct UsageEstimate {
     /// The endpoint type.
     pub kind: &'static EndpointKind,
     /// The worst-case usage, excluding any output that is bounded by an output token limit.
-    pub worst: Usage,
-    sure: Option<u64>,
+    pub worst_case: Usage,
+    known_amount: Option<u64>,
     text_tokens: u64,
 }
 
@@ -130,8 +130,9 @@ impl UsageEstimate {
     /// Estimates the usage of a request whose outline has already been parsed.
     pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attachments: Attachments) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
-        let request = RequestView { kind, members, tokenizer, attached: attachments };
-        let WorstCaseUsage { amount, sure, prompt, media_prompt, completion } = (kind.worst)(&request);
+        let request = RequestView { kind, members, tokenizer, attachments };
+        let WorstCaseUsage { amount, known_amount: sure, prompt, media_prompt, completion } =
+            (kind.estimate_worst_case)(&request);
         let mut worst = Usage {
             prompt: prompt.saturating_add(media_prompt),
             completion,
@@ -142,7 +143,7 @@ impl UsageEstimate {
         };
         *kind.media_tokens_mut(&mut worst) =
             MediaTokens::new(media_prompt, 0, if writes_media(kind) { completion } else { 0 });
-        Self { kind, worst, sure, text_tokens: prompt }
+        Self { kind, worst_case: worst, known_amount: sure, text_tokens: prompt }
     }
 
     /// Returns the number of text input tokens, which the request uses regardless of its outcome.
@@ -156,10 +157,10 @@ impl UsageEstimate {
     /// and the result is marked as an estimate only where an unreported quantity affects the price.
     pub fn final_usage(&self, reported: &ReportedUsage, by_tokens: bool, by_unit: bool) -> Usage {
         if reported.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
-            return Usage { basis: UsageBasis::Implausible, ..self.worst.clone() };
+            return Usage { basis: UsageBasis::Implausible, ..self.worst_case.clone() };
         }
         let tokens = match reported.tokens.clone() {
-            _ if self.kind.gives == OutputKind::Lookup => Usage::default(),
+            _ if self.kind.output == OutputKind::Lookup => Usage::default(),
             Some(mut reported) => {
                 let completion = u32::try_from(reported.completion).unwrap_or(u32::MAX);
                 let media = self.kind.media_tokens_mut(&mut reported);
@@ -168,18 +169,19 @@ impl UsageEstimate {
                 }
                 reported
             }
-            None if by_tokens => self.worst.clone(),
+            None if by_tokens => self.worst_case.clone(),
             None => Usage { prompt: self.text_tokens(), ..Usage::default() },
         };
         let image_options = match self.kind.unit {
-            Unit::Image => self.worst.image_options.with_reported(reported.image_options),
+            Unit::Image => self.worst_case.image_options.with_reported(reported.image_options),
             _ => ImageOptions::default(),
         };
-        let tokens = Usage { image_options, ..tokens.clamp_to_plausible(self.worst.prompt, self.worst.total()) };
-        match reported.amount.or(self.sure) {
+        let tokens =
+            Usage { image_options, ..tokens.clamp_to_plausible(self.worst_case.prompt, self.worst_case.total()) };
+        match reported.amount.or(self.known_amount) {
             Some(amount) => Usage { units: units(self.kind.unit, amount), ..tokens },
             None if by_unit || reported.tokens.is_none() => {
-                Usage { units: self.worst.units, basis: UsageBasis::Counted, ..tokens }
+                Usage { units: self.worst_case.units, basis: UsageBasis::Counted, ..tokens }
             }
             None => tokens,
         }
@@ -187,7 +189,7 @@ impl UsageEstimate {
 }
 
 fn writes_media(kind: &EndpointKind) -> bool {
-    matches!(kind.gives, OutputKind::Pictures | OutputKind::Sound)
+    matches!(kind.output, OutputKind::Images | OutputKind::Audio)
 }
 
 fn units(unit: Unit, amount: u64) -> Units {

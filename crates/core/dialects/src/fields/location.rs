@@ -10,8 +10,8 @@ use std::rc::Rc;
 #[derive(Debug, Default)]
 pub(super) struct ParseContext {
     /// The paths of the fields that were not consumed.
-    pub(super) left_out: RefCell<Vec<String>>,
-    pub(super) ends: ValueIndex,
+    pub(super) omitted: RefCell<Vec<String>>,
+    pub(super) value_index: ValueIndex,
 }
 
 /// The last segment of the path to a value.
@@ -24,30 +24,31 @@ pub(super) enum PathSegment<'a> {
 /// The location of a value, displayed as a path. The path of the request itself is empty.
 #[derive(Clone, Debug)]
 pub(super) struct ValueLocation<'a> {
-    outer: Option<Rc<Self>>,
-    step: PathSegment<'a>,
+    parent: Option<Rc<Self>>,
+    segment: PathSegment<'a>,
     pub(super) depth: usize,
-    pub(super) whole: Rc<ParseContext>,
+    pub(super) context: Rc<ParseContext>,
 }
 
 impl<'a> ValueLocation<'a> {
     /// Creates the location of a standalone value with the given path.
     pub(super) fn root(path: String, ends: ValueIndex) -> Self {
-        let whole = Rc::new(ParseContext { ends, ..ParseContext::default() });
-        Self { outer: None, step: PathSegment::Member(path.into()), depth: 0, whole }
+        let whole = Rc::new(ParseContext { value_index: ends, ..ParseContext::default() });
+        Self { parent: None, segment: PathSegment::Member(path.into()), depth: 0, context: whole }
     }
 
     /// Returns the location of a value nested in this value.
     pub(super) fn child(self: &Rc<Self>, step: PathSegment<'a>) -> Self {
-        Self { outer: Some(self.clone()), step, depth: self.depth + 1, whole: self.whole.clone() }
+        Self { parent: Some(self.clone()), segment: step, depth: self.depth + 1, context: self.context.clone() }
     }
 }
 
 impl fmt::Display for ValueLocation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_empty =
-            |place: &Self| place.outer.is_none() && matches!(&place.step, PathSegment::Member(name) if name.is_empty());
-        match (self.outer.as_deref().filter(|outer| !is_empty(outer)), &self.step) {
+        let is_empty = |place: &Self| {
+            place.parent.is_none() && matches!(&place.segment, PathSegment::Member(name) if name.is_empty())
+        };
+        match (self.parent.as_deref().filter(|outer| !is_empty(outer)), &self.segment) {
             (None, PathSegment::Member(name)) => f.write_str(name),
             (None, PathSegment::Element(index)) => write!(f, "[{index}]"),
             (Some(outer), PathSegment::Member(name)) => write!(f, "{outer}.{name}"),

@@ -40,14 +40,14 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     }
     if let Some(mut config) = top.proto_object("toolConfig")? {
         if let Some(calling) = config.proto_object("functionCallingConfig")? {
-            request.choice = parse_tool_choice(calling)?;
+            request.tool_choice = parse_tool_choice(calling)?;
         }
         config.omit_rest();
     }
     if let Some(config) = top.proto_object("generationConfig")? {
         parse_generation_config(&mut request, config)?;
     }
-    request.left_out.extend(top.into_omitted());
+    request.omitted.extend(top.into_omitted());
     Ok(request)
 }
 
@@ -266,13 +266,13 @@ fn parse_thinking(mut config: Fields<'_>) -> Result<Reasoning, Error> {
     let level = config.text("thinkingLevel")?.filter(|word| word != "THINKING_LEVEL_UNSPECIFIED");
     let thinking = match (config.integer("thinkingBudget")?, level) {
         (Some(0), _) => Thinking::Off,
-        (Some(tokens), _) => u64::try_from(tokens).map_or(Thinking::Free, Thinking::Budget),
+        (Some(tokens), _) => u64::try_from(tokens).map_or(Thinking::Adaptive, Thinking::Budget),
         (None, Some(word)) => {
             let effort = Effort::parse(&word.to_ascii_lowercase());
             Thinking::Effort(effort.ok_or_else(|| config.unsupported_error("thinkingLevel"))?)
         }
-        (None, None) => Thinking::Free,
+        (None, None) => Thinking::Adaptive,
     };
     config.omit_rest();
-    Ok(Reasoning { how: thinking, is_shown })
+    Ok(Reasoning { thinking, is_shown })
 }

@@ -24,13 +24,13 @@ pub(crate) struct Writer {
 #[derive(Debug)]
 pub struct Framing {
     is_array: bool,
-    began: bool,
+    has_started: bool,
 }
 
 impl Framing {
     /// Creates the framing for a JSON array if `is_array` is set, or for server-sent events otherwise.
     pub fn new(is_array: bool) -> Self {
-        Self { is_array, began: false }
+        Self { is_array, has_started: false }
     }
 
     /// Writes one element of the stream.
@@ -38,14 +38,14 @@ impl Framing {
         if !self.is_array {
             return sse::write(out, None, text);
         }
-        out.extend_from_slice(if std::mem::replace(&mut self.began, true) { b",\r\n" } else { b"[" });
+        out.extend_from_slice(if std::mem::replace(&mut self.has_started, true) { b",\r\n" } else { b"[" });
         out.extend_from_slice(text.as_bytes());
     }
 
     /// Writes the end of the stream.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         if self.is_array {
-            out.extend_from_slice(if self.began { b"]" } else { b"[]" });
+            out.extend_from_slice(if self.has_started { b"]" } else { b"[]" });
         }
     }
 }

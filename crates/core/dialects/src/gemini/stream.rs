@@ -10,9 +10,9 @@ use serde_json::value::RawValue;
 /// The state of a Gemini response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    began: bool,
+    has_started: bool,
     open: Option<BlockKind>,
-    calls: u64,
+    call_count: u64,
     searches: Searches,
     /// The model that generates the response.
     model: Option<String>,
@@ -107,7 +107,7 @@ impl Reader {
             out.push(Event::Failed(parse_error(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());
         }
-        if !std::mem::replace(&mut self.began, true) {
+        if !std::mem::replace(&mut self.has_started, true) {
             self.model.clone_from(&chunk.model_version);
             out.push(Event::Start { id: chunk.response_id, model: chunk.model_version });
         }
@@ -120,7 +120,7 @@ impl Reader {
                 self.handle_part(part, out)?;
             }
             let reason = candidate.finish_reason.filter(|reason| reason != "FINISH_REASON_UNSPECIFIED");
-            out.extend(reason.map(|reason| Event::Stop(parse_stop(&reason, self.calls > 0))));
+            out.extend(reason.map(|reason| Event::Stop(parse_stop(&reason, self.call_count > 0))));
         }
         if chunk.prompt_feedback.is_some_and(|feedback| feedback.block_reason.is_some()) {
             out.push(Event::Stop(StopReason::Filter));
@@ -134,8 +134,8 @@ impl Reader {
         if let Some(call) = part.function_call {
             let name = call.name.ok_or("contains a function call without a name")?;
             let id = call.id.filter(|id| !id.is_empty());
-            let id = id.unwrap_or_else(|| format!("call_{}_{}", self.seed, self.calls));
-            self.calls += 1;
+            let id = id.unwrap_or_else(|| format!("call_{}_{}", self.seed, self.call_count));
+            self.call_count += 1;
             self.open = None;
             out.push(Event::Open(Block::Tool { id, name }));
             out.push(Event::Delta(call.args.map_or("{}", RawValue::get).to_owned()));

@@ -10,9 +10,9 @@ use std::collections::{HashMap, HashSet};
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     /// The calls, keyed by tool name.
-    named: HashMap<String, ToolCalls>,
+    by_tool: HashMap<String, ToolCalls>,
     /// The IDs of the calls that have a result.
-    answered: HashSet<String>,
+    completed_ids: HashSet<String>,
 }
 
 /// The calls of one tool.
@@ -20,31 +20,31 @@ pub(super) struct Calls {
 struct ToolCalls {
     ids: Vec<String>,
     /// The index before which every call has a result.
-    first_open: usize,
+    first_pending: usize,
 }
 
 impl Calls {
     /// Records a part of the conversation if it is a tool call or a tool result.
     pub(super) fn record(&mut self, part: &Part) {
         match part {
-            Part::ToolUse(call) => self.named.entry(call.name.clone()).or_default().ids.push(call.id.clone()),
-            Part::ToolResult { id, .. } => _ = self.answered.insert(id.clone()),
+            Part::ToolUse(call) => self.by_tool.entry(call.name.clone()).or_default().ids.push(call.id.clone()),
+            Part::ToolResult { id, .. } => _ = self.completed_ids.insert(id.clone()),
             _ => {}
         }
     }
 
     /// Returns the ID for the next call of a tool, for use when the client provides no ID.
     pub(super) fn next_id(&self, name: &str) -> String {
-        nth_id(name, self.named.get(name).map_or(0, |named| named.ids.len()))
+        nth_id(name, self.by_tool.get(name).map_or(0, |named| named.ids.len()))
     }
 
     /// Returns the call ID for a result that has no ID. The result belongs to the first call of that tool that has no
     /// result yet.
     pub(super) fn pending_call_id(&mut self, name: &str) -> String {
-        let Some(named) = self.named.get_mut(name) else { return nth_id(name, 0) };
-        let is_answered = |id: &String| self.answered.contains(id);
-        named.first_open += named.ids[named.first_open..].iter().take_while(|id| is_answered(id)).count();
-        named.ids.get(named.first_open).cloned().unwrap_or_else(|| nth_id(name, 0))
+        let Some(named) = self.by_tool.get_mut(name) else { return nth_id(name, 0) };
+        let is_answered = |id: &String| self.completed_ids.contains(id);
+        named.first_pending += named.ids[named.first_pending..].iter().take_while(|id| is_answered(id)).count();
+        named.ids.get(named.first_pending).cloned().unwrap_or_else(|| nth_id(name, 0))
     }
 }
 

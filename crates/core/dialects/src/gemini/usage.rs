@@ -68,8 +68,8 @@ struct Chunk {
 /// The searches performed for a response so far.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
-    of_web: BTreeSet<String>,
-    of_files: BTreeSet<String>,
+    web_queries: BTreeSet<String>,
+    file_queries: BTreeSet<String>,
     has_maps: bool,
 }
 
@@ -79,8 +79,8 @@ impl Searches {
     pub(super) fn add(&mut self, grounding: Grounding) {
         let Grounding { web_search_queries, image_search_queries, retrieval_queries, grounding_chunks } = grounding;
         let of_web = web_search_queries.into_iter().chain(image_search_queries).flatten();
-        self.of_web.extend(of_web.filter(|query| !query.is_empty()));
-        self.of_files.extend(retrieval_queries.into_iter().flatten().filter(|query| !query.is_empty()));
+        self.web_queries.extend(of_web.filter(|query| !query.is_empty()));
+        self.file_queries.extend(retrieval_queries.into_iter().flatten().filter(|query| !query.is_empty()));
         self.has_maps |= grounding_chunks.into_iter().flatten().any(|chunk| chunk.maps.is_some());
     }
 
@@ -94,7 +94,8 @@ impl Searches {
         let mut extras = BillingExtras::default();
         // A response does not separate its Maps queries from its web queries.
         extras.hosted.maps_searches = self.has_maps.into();
-        (extras.hosted.web_searches, extras.hosted.file_searches) = (count(&self.of_web), count(&self.of_files));
+        (extras.hosted.web_searches, extras.hosted.file_searches) =
+            (count(&self.web_queries), count(&self.file_queries));
         extras
     }
 }

@@ -76,18 +76,18 @@ fn write_generation_config(o: &mut Object<'_>, request: &Request, changes: Reque
     if let Some(reasoning) = request.reasoning {
         o.object("thinkingConfig", |o| {
             let model = changes.profile.model;
-            match reasoning.how {
+            match reasoning.thinking {
                 thinking if model.thinking == ThinkingStyle::Effort => {
                     if let Some(word) = model.effort(thinking) {
                         o.text("thinkingLevel", &word.to_ascii_uppercase());
                     }
                 }
-                Thinking::Free => {}
+                Thinking::Adaptive => {}
                 Thinking::Off => _ = o.integer("thinkingBudget", 0),
                 Thinking::Budget(tokens) => _ = o.integer("thinkingBudget", tokens),
                 Thinking::Effort(effort) => _ = o.integer("thinkingBudget", effort.budget()),
             }
-            if reasoning.how != Thinking::Off {
+            if reasoning.thinking != Thinking::Off {
                 o.flag("includeThoughts", reasoning.is_shown.unwrap_or(true));
             }
         });
@@ -105,7 +105,7 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
             });
         });
     });
-    let Some(choice) = &request.choice else { return };
+    let Some(choice) = &request.tool_choice else { return };
     o.object("toolConfig", |o| {
         o.object("functionCallingConfig", |o| match choice {
             ToolChoice::Auto => _ = o.text("mode", "AUTO"),
@@ -174,7 +174,7 @@ fn write_part(
             }
         }),
         // Redacted reasoning is readable only by its provider, and it is safe to omit.
-        Part::Redacted(_) | Part::Mark(_) => {}
+        Part::Redacted(_) | Part::CacheBreakpoint(_) => {}
     }
     Ok(())
 }

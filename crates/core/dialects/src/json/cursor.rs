@@ -11,7 +11,7 @@ const WHITESPACE: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
 #[derive(Debug)]
 pub(crate) struct Cursor<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
 }
 
 /// A JSON string as it appears in the input.
@@ -28,14 +28,14 @@ impl<'a> RawString<'a> {
     pub(crate) fn decode(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Plain(text) => Some(Cow::Borrowed(text)),
-            Self::Escaped(raw) => json_string::read(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
+            Self::Escaped(raw) => json_string::decode(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
         }
     }
 }
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
-        Self { text, at: 0 }
+        Self { text, offset: 0 }
     }
 
     /// Skips whitespace and returns the next byte without consuming it.
@@ -47,7 +47,7 @@ impl<'a> Cursor<'a> {
             return Some(byte);
         }
         let blanks = rest.iter().position(|byte| !WHITESPACE.contains(byte))?;
-        self.at += blanks;
+        self.offset += blanks;
         Some(rest[blanks])
     }
 
@@ -75,13 +75,13 @@ impl<'a> Cursor<'a> {
             loop {
                 each(self)?;
                 match self.peek()? {
-                    b',' => self.at += 1,
+                    b',' => self.offset += 1,
                     byte if byte == closing_bracket(open) => break,
                     _ => return None,
                 }
             }
         }
-        self.at += 1;
+        self.offset += 1;
         Some(())
     }
 
@@ -94,8 +94,8 @@ impl<'a> Cursor<'a> {
     pub(crate) fn value_indexed(&mut self, ends: &ValueIndex) -> Option<&'a str> {
         self.peek()?;
         let Some(length) = ends.length(self.rest()) else { return self.value() };
-        self.at += length;
-        self.text.get(self.at - length..self.at)
+        self.offset += length;
+        self.text.get(self.offset - length..self.offset)
     }
 
     /// Works like [`Self::value`], but lets the caller skip elements of an array.
@@ -104,7 +104,7 @@ impl<'a> Cursor<'a> {
     /// It returns the offset of the comma to resume from, and must guarantee that the skipped text is valid.
     pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize, usize) -> usize) -> Option<&'a str> {
         self.peek()?;
-        let start = self.at;
+        let start = self.offset;
         let mut lists = ContainerStack::default();
         loop {
             match self.peek()? {
@@ -112,7 +112,7 @@ impl<'a> Cursor<'a> {
                     self.string()?;
                 }
                 open @ (b'{' | b'[') => {
-                    self.at += 1;
+                    self.offset += 1;
                     if self.peek()? != closing_bracket(open) {
                         lists.open(open);
                         if open == b'{' {
@@ -120,26 +120,26 @@ impl<'a> Cursor<'a> {
                         }
                         continue;
                     }
-                    self.at += 1;
+                    self.offset += 1;
                 }
                 b'-' | b'0'..=b'9' => self.number()?,
                 _ => self.keyword()?,
             }
             loop {
-                let Some(close) = lists.closing_bracket() else { return Some(&self.text[start..self.at]) };
+                let Some(close) = lists.closing_bracket() else { return Some(&self.text[start..self.offset]) };
                 match self.peek()? {
                     b',' => {
                         if close == b']' && lists.depth == 1 {
-                            self.at = comma(start, self.at);
+                            self.offset = comma(start, self.offset);
                         }
-                        self.at += 1;
+                        self.offset += 1;
                         if close == b'}' {
                             self.name()?;
                         }
                         break;
                     }
                     byte if byte == close => {
-                        self.at += 1;
+                        self.offset += 1;
                         lists.close();
                     }
                     _ => return None,
@@ -157,14 +157,14 @@ impl<'a> Cursor<'a> {
     #[inline]
     pub(crate) fn string(&mut self) -> Option<RawString<'a>> {
         self.take(b'"')?;
-        let start = self.at;
-        self.at += plain_prefix_len(self.rest());
+        let start = self.offset;
+        self.offset += plain_prefix_len(self.rest());
         if self.rest().first() == Some(&b'"') {
-            self.at += 1;
-            return Some(RawString::Plain(&self.text[start..self.at - 1]));
+            self.offset += 1;
+            return Some(RawString::Plain(&self.text[start..self.offset - 1]));
         }
-        self.at += json_string::find_end(self.rest())? + 1;
-        Some(RawString::Escaped(&self.text[start - 1..self.at]))
+        self.offset += json_string::find_end(self.rest())? + 1;
+        Some(RawString::Escaped(&self.text[start - 1..self.offset]))
     }
 
     #[inline]
@@ -193,29 +193,29 @@ impl<'a> Cursor<'a> {
     fn digits(&mut self) -> Option<()> {
         let rest = self.rest();
         let count = rest.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(rest.len());
-        self.at += count;
+        self.offset += count;
         (count > 0).then_some(())
     }
 
     fn keyword(&mut self) -> Option<()> {
         let word = ["null", "true", "false"].into_iter().find(|word| self.rest().starts_with(word.as_bytes()))?;
-        self.at += word.len();
+        self.offset += word.len();
         Some(())
     }
 
     fn take(&mut self, byte: u8) -> Option<()> {
-        (self.peek()? == byte).then(|| self.at += 1)
+        (self.peek()? == byte).then(|| self.offset += 1)
     }
 
     /// Consumes the next byte if it is one of `bytes`, and returns whether it was.
     fn skip(&mut self, bytes: &[u8]) -> bool {
         let is_match = self.rest().first().is_some_and(|byte| bytes.contains(byte));
-        self.at += usize::from(is_match);
+        self.offset += usize::from(is_match);
         is_match
     }
 
     pub(super) fn rest(&self) -> &'a [u8] {
-        &self.text.as_bytes()[self.at..]
+        &self.text.as_bytes()[self.offset..]
     }
 }
 

@@ -9,12 +9,12 @@ use crate::tokens::TokenSource;
 /// Parses an event with the usual structure. For any other event, returns `None` and records nothing, so that the
 /// caller can parse it field by field instead.
 pub(super) fn read<'a>(text: &'a str, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
-    let mark = summary.written.checkpoint(text.len())?;
+    let mark = summary.output_meter.checkpoint(text.len())?;
     let was_finished = summary.finished;
     let mut cursor = Cursor::new(text);
     let fields = parse_event(&mut cursor, summary).and_then(|fields| cursor.end().map(|()| fields));
     if fields.is_none() {
-        summary.written.roll_back(&mark);
+        summary.output_meter.roll_back(&mark);
         summary.finished = was_finished;
     }
     fields
@@ -42,10 +42,10 @@ fn parse_event<'a>(cursor: &mut Cursor<'a>, summary: &mut ResponseSummary) -> Op
 }
 
 fn parse_choice(cursor: &mut Cursor<'_>, summary: &mut ResponseSummary) -> Option<()> {
-    let ResponseSummary { finished, written, .. } = summary;
+    let ResponseSummary { finished, output_meter: written, .. } = summary;
     cursor.object(|cursor, name| {
         match ChoiceField::from_name(&name.decode()?) {
-            Some(ChoiceField::Written) => json::visit_value(cursor, DEPTH_MAX, &mut |piece| {
+            Some(ChoiceField::Output) => json::visit_value(cursor, DEPTH_MAX, &mut |piece| {
                 if piece != TokenSource::Message {
                     written.add_buffered(piece);
                 }
@@ -70,7 +70,7 @@ mod tests {
     fn by(way: Way, text: &str) -> Option<(String, bool, u64)> {
         let mut seen = ResponseSummary::new(Meter::new(Tokenizer::O200kBase));
         let said = format!("{:?}", way(text, &mut seen)?);
-        Some((said, seen.finished, seen.written.tokens()))
+        Some((said, seen.finished, seen.output_meter.tokens()))
     }
 
     #[test]
@@ -100,9 +100,9 @@ mod tests {
         let long = format!(r#"{{"choices":[{{"delta":{{"content":"{}"}}}}]}}"#, "word ".repeat(9_000));
         for text in [&deep, cut, r#"{"choices":null}"#, r#"{"choices":[{"delta":{"content":"hello"}},7]}"#, &long] {
             let mut seen = ResponseSummary::new(Meter::new(Tokenizer::O200kBase));
-            seen.written.add_buffered(TokenSource::Text("two words"));
+            seen.output_meter.add_buffered(TokenSource::Text("two words"));
             assert!(read(text, &mut seen).is_none());
-            assert_eq!((seen.finished, seen.written.tokens()), (false, 2));
+            assert_eq!((seen.finished, seen.output_meter.tokens()), (false, 2));
         }
     }
 }

@@ -33,8 +33,8 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         self::parse_message(&mut request, &message)?;
     }
     request.tools = top.array("tools")?.iter().map(parse_tool).collect::<Result<_, _>>()?;
-    request.choice = parse_tool_choice(&mut top)?;
-    request.parallel = top.flag("parallel_tool_calls")?;
+    request.tool_choice = parse_tool_choice(&mut top)?;
+    request.parallel_tool_calls = top.flag("parallel_tool_calls")?;
     request.stop = top.texts("stop")?;
     request.format = top.object("response_format")?.map_or(Ok(Format::Text), parse_format)?;
     request.reasoning = top.text("reasoning_effort")?.map(|word| parse_reasoning(&top, &word)).transpose()?;
@@ -52,7 +52,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         top.reject_unless(name, default)?;
     }
     request.verbosity = top.text("verbosity")?;
-    request.left_out.extend(top.into_omitted());
+    request.omitted.extend(top.into_omitted());
     Ok(request)
 }
 
@@ -72,7 +72,7 @@ fn parse_reasoning(top: &Fields<'_>, word: &str) -> Result<Reasoning, Error> {
         "none" => Thinking::Off,
         word => Thinking::Effort(Effort::parse(word).ok_or_else(|| top.unsupported_error("reasoning_effort"))?),
     };
-    Ok(Reasoning { how: thinking, is_shown: None })
+    Ok(Reasoning { thinking, is_shown: None })
 }
 
 fn parse_message(request: &mut Request, message: &JsonNode<'_>) -> Result<(), Error> {
@@ -150,7 +150,7 @@ fn parse_content(fields: &mut Fields<'_>) -> Result<Vec<Part>, Error> {
             let mut parts = Vec::new();
             for element in value.elements()? {
                 let mut fields = element.fields()?;
-                let mark = fields.take("cache_control").map(|raw| Part::Mark(raw.to_owned()));
+                let mark = fields.take("cache_control").map(|raw| Part::CacheBreakpoint(raw.to_owned()));
                 parts.push(parse_part(fields)?);
                 parts.extend(mark);
             }

@@ -8,12 +8,12 @@ use crate::{ResponseMeta, sse};
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: ResponseMeta,
-    began: bool,
-    calls: u64,
+    has_started: bool,
+    call_count: u64,
     in_tool: bool,
     has_arguments: bool,
     is_thinking: bool,
-    has_refused: bool,
+    has_refusal: bool,
     stop: Option<StopReason>,
     usage: Option<Usage>,
 }
@@ -22,12 +22,12 @@ impl Writer {
     pub(crate) fn new(meta: ResponseMeta) -> Self {
         Self {
             meta,
-            began: false,
-            calls: 0,
+            has_started: false,
+            call_count: 0,
             in_tool: false,
             has_arguments: false,
             is_thinking: false,
-            has_refused: false,
+            has_refusal: false,
             stop: None,
             usage: None,
         }
@@ -40,7 +40,7 @@ impl Writer {
             Event::Open(block) => self.start_block(block, out),
             Event::Delta(text) if self.in_tool => self.write_arguments(&text, out),
             Event::Delta(text) => {
-                let name = match (self.is_thinking, self.has_refused) {
+                let name = match (self.is_thinking, self.has_refusal) {
                     (true, _) => "reasoning_content",
                     (_, true) => "refusal",
                     _ => "content",
@@ -48,7 +48,7 @@ impl Writer {
                 self.write_chunk(out, |o| _ = o.text(name, &text));
             }
             Event::Signature(text) if self.in_tool => {
-                let index = self.calls.saturating_sub(1);
+                let index = self.call_count.saturating_sub(1);
                 self.write_chunk(out, |o| {
                     o.array("tool_calls", |array| {
                         array.object(|o| {
@@ -72,7 +72,7 @@ impl Writer {
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
         self.end_block(out);
-        let reason = finish_reason(self.stop.as_ref(), self.calls > 0);
+        let reason = finish_reason(self.stop.as_ref(), self.call_count > 0);
         self.write_choice(out, Some(reason), |_| {});
         if let Some(usage) = self.usage.as_ref().filter(|_| self.meta.wants_usage) {
             let text = object_text(|o| {
@@ -85,7 +85,7 @@ impl Writer {
     }
 
     fn write_arguments(&mut self, text: &str, out: &mut Vec<u8>) {
-        let index = self.calls.saturating_sub(1);
+        let index = self.call_count.saturating_sub(1);
         self.has_arguments = true;
         self.write_chunk(out, |o| {
             o.array("tool_calls", |array| {
@@ -104,7 +104,7 @@ impl Writer {
     }
 
     fn start(&mut self, out: &mut Vec<u8>) {
-        if !std::mem::replace(&mut self.began, true) {
+        if !std::mem::replace(&mut self.has_started, true) {
             self.write_chunk(out, |o| _ = o.text("role", "assistant").text("content", ""));
         }
     }
@@ -114,11 +114,11 @@ impl Writer {
         self.end_block(out);
         self.has_arguments = false;
         self.is_thinking = matches!(block, Block::Thinking);
-        self.has_refused = matches!(block, Block::Refusal);
+        self.has_refusal = matches!(block, Block::Refusal);
         self.in_tool = matches!(block, Block::Tool { .. });
         if let Block::Tool { id, name } = block {
-            let index = self.calls;
-            self.calls += 1;
+            let index = self.call_count;
+            self.call_count += 1;
             self.write_chunk(out, |o| {
                 o.array("tool_calls", |array| {
                     array.object(|o| {

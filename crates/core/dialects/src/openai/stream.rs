@@ -11,11 +11,11 @@ use serde_json::value::RawValue;
 /// The state of a Chat Completions response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    began: bool,
+    has_started: bool,
     open: Option<BlockKind>,
     /// The tool calls, in the order in which they started.
     calls: Vec<Call>,
-    lanes: BlockSequencer,
+    sequencer: BlockSequencer,
     extras: BillingExtras,
 }
 
@@ -40,8 +40,8 @@ struct Call {
 #[derive(Debug, Default)]
 struct BraceCounter {
     depth: usize,
-    began: bool,
-    in_text: bool,
+    has_started: bool,
+    in_string: bool,
     is_escaped: bool,
 }
 
@@ -50,17 +50,17 @@ impl BraceCounter {
         for byte in text.bytes() {
             match byte {
                 _ if std::mem::take(&mut self.is_escaped) => {}
-                b'\\' if self.in_text => self.is_escaped = true,
-                b'"' => self.in_text = !self.in_text,
-                b'{' | b'[' if !self.in_text => (self.began, self.depth) = (true, self.depth + 1),
-                b'}' | b']' if !self.in_text => self.depth = self.depth.saturating_sub(1),
+                b'\\' if self.in_string => self.is_escaped = true,
+                b'"' => self.in_string = !self.in_string,
+                b'{' | b'[' if !self.in_string => (self.has_started, self.depth) = (true, self.depth + 1),
+                b'}' | b']' if !self.in_string => self.depth = self.depth.saturating_sub(1),
                 _ => {}
             }
         }
     }
 
     fn is_complete(&self) -> bool {
-        self.began && self.depth == 0
+        self.has_started && self.depth == 0
     }
 }
 
@@ -149,7 +149,7 @@ impl Reader {
     /// Returns a description of the problem if the body is malformed.
     pub(crate) fn parse_response(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.read(body, out)?;
-        self.lanes.end_all(out);
+        self.sequencer.end_all(out);
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl Reader {
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
-            self.lanes.end_all(out);
+            self.sequencer.end_all(out);
             out.push(Event::Done);
             return Ok(());
         }
@@ -169,7 +169,7 @@ impl Reader {
             out.push(Event::Failed(parse_error(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());
         }
-        if !std::mem::replace(&mut self.began, true) {
+        if !std::mem::replace(&mut self.has_started, true) {
             out.push(Event::Start { id: chunk.id, model: chunk.model });
         }
         for choice in chunk.choices.unwrap_or_default() {
@@ -183,7 +183,7 @@ impl Reader {
             }
             self.handle_delta(choice.delta.or(choice.message).unwrap_or_default(), out)?;
             if let Some(reason) = choice.finish_reason {
-                self.lanes.end_all(out);
+                self.sequencer.end_all(out);
                 out.push(Event::Stop(parse_stop(&reason)));
             }
         }
@@ -238,7 +238,7 @@ impl Reader {
 
     fn open_block(&mut self, kind: BlockKind, block: Block, out: &mut Vec<Event>) {
         if self.open != Some(kind) {
-            self.lanes.end_all(out);
+            self.sequencer.end_all(out);
             self.open = Some(kind);
             out.push(Event::Open(block));
         }
@@ -258,7 +258,7 @@ impl Reader {
         let is_same = |call: &Call| id.as_ref().map_or(!call.arguments.is_complete(), |id| *id == call.id);
         let continued_call = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
         let at = match (continued_call, name) {
-            (Some(at), _) if self.lanes.contains(at as u64) => at,
+            (Some(at), _) if self.sequencer.contains(at as u64) => at,
             // Ignore chunks that arrive after the call has ended.
             (Some(_), None) => return Ok(()),
             (_, Some(name)) => self.start_call(index, id, name, out),
@@ -266,14 +266,14 @@ impl Reader {
         };
         let signature = step.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
         if let Some(text) = signature {
-            self.lanes.push(at as u64, Event::Signature(text.to_owned()), out);
+            self.sequencer.push(at as u64, Event::Signature(text.to_owned()), out);
         }
         // Arguments should be a string that contains JSON, but accept a raw JSON value too.
         let arguments = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
         let arguments = arguments.map(|raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
         if let Some(text) = arguments.filter(|text: &String| !text.is_empty()) {
             self.calls[at].arguments.push(&text);
-            self.lanes.push(at as u64, Event::Delta(text), out);
+            self.sequencer.push(at as u64, Event::Delta(text), out);
         }
         self.end_complete_calls(out);
         Ok(())
@@ -282,26 +282,26 @@ impl Reader {
     fn start_call(&mut self, index: u64, id: Option<String>, name: String, out: &mut Vec<Event>) -> usize {
         let at = self.calls.len();
         if self.open != Some(BlockKind::Tool) {
-            self.lanes.end_all(out);
+            self.sequencer.end_all(out);
             self.open = Some(BlockKind::Tool);
         }
         let id = id.unwrap_or_else(|| format!("call_{}", at + 1));
         // Reusing an index ends the previous call with that index.
         if let Some(before) = self.calls.iter().rposition(|call| call.index == index) {
-            self.lanes.end(before as u64, out);
+            self.sequencer.end(before as u64, out);
         }
         self.calls.push(Call { index, id: id.clone(), arguments: BraceCounter::default() });
-        self.lanes.start(at as u64, Event::Open(Block::Tool { id, name }), out);
+        self.sequencer.start(at as u64, Event::Open(Block::Tool { id, name }), out);
         at
     }
 
     /// Ends the open tool call while its arguments are complete and other calls are waiting.
     fn end_complete_calls(&mut self, out: &mut Vec<Event>) {
-        while let Some(open) = self.lanes.open_key().filter(|_| self.lanes.has_waiting()) {
+        while let Some(open) = self.sequencer.open_key().filter(|_| self.sequencer.has_waiting()) {
             if !self.calls[open as usize].arguments.is_complete() {
                 return;
             }
-            self.lanes.end(open, out);
+            self.sequencer.end(open, out);
         }
     }
 }

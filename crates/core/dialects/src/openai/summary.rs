@@ -29,14 +29,14 @@ impl Field for ResponseField {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ChoiceField {
-    Written,
+    Output,
     FinishReason,
 }
 
 impl Field for ChoiceField {
     fn from_name(name: &str) -> Option<Self> {
         match name {
-            "delta" | "message" | "text" => Some(Self::Written),
+            "delta" | "message" | "text" => Some(Self::Output),
             "finish_reason" => Some(Self::FinishReason),
             _ => None,
         }
@@ -84,11 +84,11 @@ pub fn read(body: &[u8], summary: &mut ResponseSummary) -> bool {
 pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) -> EventAction {
     if data == b"[DONE]" {
         summary.done = true;
-        return EventAction::All;
+        return EventAction::Forward;
     }
-    let Ok(text) = from_utf8(data) else { return EventAction::All };
+    let Ok(text) = from_utf8(data) else { return EventAction::Forward };
     let Some(fields) = event::read(text, summary).or_else(|| parse_by_field(text, summary)) else {
-        return EventAction::All;
+        return EventAction::Forward;
     };
     record_citations(data, &mut summary.extras);
     if has_audio(data) {
@@ -102,10 +102,10 @@ pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) ->
         .or_else(|| summary.usage.take());
     match fields.null_usage {
         Some(raw) if injected => {
-            removal_range(data, range_in(text, raw)).map_or(EventAction::All, EventAction::Without)
+            removal_range(data, range_in(text, raw)).map_or(EventAction::Forward, EventAction::ForwardWithout)
         }
-        None if injected && fields.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Nothing,
-        _ => EventAction::All,
+        None if injected && fields.has_no_choice && memmem::find(data, b"\"usage\"").is_some() => EventAction::Discard,
+        _ => EventAction::Forward,
     }
 }
 
@@ -131,9 +131,9 @@ fn read_choices(raw: &str, summary: &mut ResponseSummary) {
         for member in json::members::<ChoiceField>(choice.get()).unwrap_or_default() {
             match member.field {
                 ChoiceField::FinishReason => summary.finished |= member.raw != "null",
-                ChoiceField::Written => json::visit_texts(member.raw, &mut |piece| {
+                ChoiceField::Output => json::visit_texts(member.raw, &mut |piece| {
                     if piece != TokenSource::Message {
-                        summary.written.add_buffered(piece);
+                        summary.output_meter.add_buffered(piece);
                     }
                 }),
             }
@@ -198,9 +198,9 @@ mod tests {
     #[test]
     fn the_client_sees_usage_only_if_requested() {
         let only = br#"{"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":2}}"#;
-        assert_eq!(read_event(only, true, &mut seen()), EventAction::Nothing);
-        assert_eq!(read_event(only, false, &mut seen()), EventAction::All);
-        assert_eq!(read_event(br#"{"choices":[]}"#, true, &mut seen()), EventAction::All);
+        assert_eq!(read_event(only, true, &mut seen()), EventAction::Discard);
+        assert_eq!(read_event(only, false, &mut seen()), EventAction::Forward);
+        assert_eq!(read_event(br#"{"choices":[]}"#, true, &mut seen()), EventAction::Forward);
         for (event, left) in [
             (r#"{"choices":[{}],"usage":null}"#, r#"{"choices":[{}]}"#),
             (r#"{"usage" : null, "choices":[{}]}"#, r#"{ "choices":[{}]}"#),
@@ -209,11 +209,13 @@ mod tests {
                 r#"{"a":"\"usage\":null" ,"b":{"usage":null}}"#,
             ),
         ] {
-            let EventAction::Without(cut) = read_event(event.as_bytes(), true, &mut seen()) else { panic!("{event}") };
+            let EventAction::ForwardWithout(cut) = read_event(event.as_bytes(), true, &mut seen()) else {
+                panic!("{event}")
+            };
             let mut text = event.to_owned();
             text.replace_range(cut, "");
             assert_eq!(text, left);
-            assert_eq!(read_event(event.as_bytes(), false, &mut seen()), EventAction::All);
+            assert_eq!(read_event(event.as_bytes(), false, &mut seen()), EventAction::Forward);
         }
     }
 

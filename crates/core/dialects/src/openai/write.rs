@@ -39,7 +39,7 @@ pub(crate) fn write_request(
             o.texts("stop", &request.stop);
         }
         write_format(o, &request.format);
-        if let Some(word) = request.reasoning.and_then(|reasoning| changes.profile.model.effort(reasoning.how)) {
+        if let Some(word) = request.reasoning.and_then(|reasoning| changes.profile.model.effort(reasoning.thinking)) {
             o.text("reasoning_effort", word);
         }
         if let Some(verbosity) = &request.verbosity {
@@ -88,7 +88,7 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
             });
         }
     });
-    match &request.choice {
+    match &request.tool_choice {
         None => {}
         Some(ToolChoice::Auto) => _ = o.text("tool_choice", "auto"),
         Some(ToolChoice::None) => _ = o.text("tool_choice", "none"),
@@ -99,7 +99,7 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
         }
         Some(ToolChoice::Any(_)) => _ = o.text("tool_choice", "required"),
     }
-    if let Some(parallel) = request.parallel {
+    if let Some(parallel) = request.parallel_tool_calls {
         o.flag("parallel_tool_calls", parallel);
     }
 }

@@ -76,7 +76,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
         })?;
     }
     parse_tool_choice(&mut request, &mut top)?;
-    request.parallel = top.flag("parallel_tool_calls")?;
+    request.parallel_tool_calls = top.flag("parallel_tool_calls")?;
     request.sampling =
         Sampling { temperature: top.number("temperature")?, top_p: top.number("top_p")?, ..Sampling::default() };
     if let Some(fields) = top.object("text")? {
@@ -95,7 +95,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     ] {
         top.reject_unless(name, default)?;
     }
-    request.left_out.extend(top.into_omitted());
+    request.omitted.extend(top.into_omitted());
     Ok(request)
 }
 
@@ -111,7 +111,7 @@ fn parse_tool(
         "custom" => request.tools.push(parse_custom_tool(&mut fields)?),
         // These tools are run by OpenAI.
         "web_search" | "web_search_preview" | "tool_search" | "image_generation" => {
-            request.left_out.push("tools".into());
+            request.omitted.push("tools".into());
             return Ok(());
         }
         // Other formats have no namespaces, so the namespace becomes a prefix of each function name.
@@ -222,7 +222,7 @@ fn parse_item(request: &mut Request, item: &JsonNode<'_>) -> Result<(), Error> {
         Some("reasoning") => parse_reasoning_item(request, &mut fields)?,
         // Skip the steps of tools that OpenAI ran. The messages contain their outcome.
         Some(kind) if HOSTED_ITEMS.contains(&kind) => {
-            request.left_out.push("input".into());
+            request.omitted.push("input".into());
             return Ok(());
         }
         Some(_) => return Err(fields.unsupported_error("type")),
@@ -302,11 +302,11 @@ fn parse_part(part: &JsonNode<'_>) -> Result<Part, Error> {
 fn parse_tool_choice(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
     let Some(value) = top.value("tool_choice") else { return Ok(()) };
     if let Some(word) = value.text() {
-        request.choice = Some(parse_choice_keyword(&word).ok_or_else(|| unsupported_error(value.path()))?);
+        request.tool_choice = Some(parse_choice_keyword(&word).ok_or_else(|| unsupported_error(value.path()))?);
         return Ok(());
     }
     let mut fields = value.fields()?;
-    request.choice = Some(match fields.require_text("type")?.as_str() {
+    request.tool_choice = Some(match fields.require_text("type")?.as_str() {
         "function" => ToolChoice::Any(vec![fields.require_text("name")?]),
         "allowed_tools" => {
             let is_required = fields.require_text("mode")? == "required";
@@ -347,7 +347,7 @@ fn parse_text_config(request: &mut Request, mut fields: Fields<'_>) -> Result<()
 
 fn parse_reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
     let thinking = match fields.text("effort")?.as_deref() {
-        None => Thinking::Free,
+        None => Thinking::Adaptive,
         Some("none") => Thinking::Off,
         Some(word) => Thinking::Effort(Effort::parse(word).ok_or_else(|| fields.unsupported_error("effort"))?),
     };
@@ -356,5 +356,5 @@ fn parse_reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
     // `context` selects the earlier reasoning that OpenAI's own models see again.
     fields.ignore(&["context"]);
     fields.omit_rest();
-    Ok(Reasoning { how: thinking, is_shown })
+    Ok(Reasoning { thinking, is_shown })
 }

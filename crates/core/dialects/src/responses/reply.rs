@@ -22,31 +22,40 @@ pub(crate) struct Writer {
     stop: Option<StopReason>,
     usage: Option<Usage>,
     /// The complete response object, set when the stream ends.
-    pub(crate) whole: Option<String>,
+    pub(crate) final_response: Option<String>,
 }
 
 /// The status of an output item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ItemStatus {
-    Begun,
-    Whole,
+    InProgress,
+    Completed,
     /// The response ended before the item was complete.
-    Cut,
+    Incomplete,
 }
 
 impl ItemStatus {
     fn as_str(self) -> &'static str {
         match self {
-            Self::Begun => "in_progress",
-            Self::Whole => "completed",
-            Self::Cut => "incomplete",
+            Self::InProgress => "in_progress",
+            Self::Completed => "completed",
+            Self::Incomplete => "incomplete",
         }
     }
 }
 
 impl Writer {
     pub(crate) fn new(meta: ResponseMeta) -> Self {
-        Self { meta, sequence: 0, items: Vec::new(), items_bytes: 0, open: None, stop: None, usage: None, whole: None }
+        Self {
+            meta,
+            sequence: 0,
+            items: Vec::new(),
+            items_bytes: 0,
+            open: None,
+            stop: None,
+            usage: None,
+            final_response: None,
+        }
     }
 
     /// Writes `event` to `out` as Responses stream events.
@@ -70,10 +79,10 @@ impl Writer {
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
         let status = Status::from_stop(self.stop.as_ref());
-        self.close_item(if status == Status::Completed { ItemStatus::Whole } else { ItemStatus::Cut }, out);
+        self.close_item(if status == Status::Completed { ItemStatus::Completed } else { ItemStatus::Incomplete }, out);
         let response = self.response(status);
         self.send(status.event_name(), |o| _ = o.raw("response", &response), out);
-        self.whole = Some(response);
+        self.final_response = Some(response);
     }
 
     /// Writes the end of a failed stream.
@@ -85,7 +94,7 @@ impl Writer {
             o.object("error", |o| write_error(o, code, &failure.message));
         };
         self.send("error", event, out);
-        self.close_item(ItemStatus::Cut, out);
+        self.close_item(ItemStatus::Incomplete, out);
         let response = self.response_json("failed", |o| {
             o.object("error", |o| _ = o.text("code", code).text("message", &failure.message))
                 .null("incomplete_details");
@@ -109,9 +118,9 @@ impl Writer {
 
     fn open_item(&mut self, block: Block, out: &mut Vec<u8>) {
         self.start(out);
-        self.close_item(ItemStatus::Whole, out);
+        self.close_item(ItemStatus::Completed, out);
         let block_content = BlockContent { block, text: String::new(), signature: None };
-        let text = self.item_text(&block_content, ItemStatus::Begun);
+        let text = self.item_text(&block_content, ItemStatus::InProgress);
         let index = self.index();
         self.send("response.output_item.added", |o| _ = o.integer("output_index", index).raw("item", &text), out);
         if let Some(event) = part_event(&block_content.block, "added") {
@@ -278,7 +287,13 @@ pub(crate) fn serialize_response(response: &ModelResponse, meta: &ResponseMeta) 
     let items = response.blocks.iter().enumerate().map(|(index, block_content)| {
         let is_cut = status != Status::Completed && index == last;
         object_text(|o| {
-            write_item(o, block_content, meta, index as u64, if is_cut { ItemStatus::Cut } else { ItemStatus::Whole })
+            write_item(
+                o,
+                block_content,
+                meta,
+                index as u64,
+                if is_cut { ItemStatus::Incomplete } else { ItemStatus::Completed },
+            )
         })
     });
     let items: Vec<String> = items.collect();
@@ -300,7 +315,7 @@ fn write_response(
     o.text("status", status).flag("background", false);
     outcome(o);
     o.text("model", &meta.model).raw("output", &array_text(|array| items.iter().for_each(|item| array.raw(item))));
-    for (name, raw) in &meta.echo {
+    for (name, raw) in &meta.echoed_fields {
         o.raw(name, raw);
     }
     match usage {
@@ -369,7 +384,7 @@ fn write_item(o: &mut Object<'_>, block_content: &BlockContent, meta: &ResponseM
         Block::Text | Block::Refusal => {
             o.text("type", "message").text("status", progress.as_str()).text("role", "assistant");
             o.array("content", |content| {
-                if progress != ItemStatus::Begun {
+                if progress != ItemStatus::InProgress {
                     content.raw(&part_text(block_content));
                 }
             });
@@ -377,7 +392,7 @@ fn write_item(o: &mut Object<'_>, block_content: &BlockContent, meta: &ResponseM
         Block::Thinking => {
             o.text("type", "reasoning").text("status", progress.as_str());
             o.array("summary", |summary| {
-                if progress != ItemStatus::Begun {
+                if progress != ItemStatus::InProgress {
                     summary.raw(&part_text(block_content));
                 }
             });
@@ -393,7 +408,7 @@ fn write_item(o: &mut Object<'_>, block_content: &BlockContent, meta: &ResponseM
             o.text("type", "custom_tool_call").text("status", progress.as_str()).text("call_id", id).text("name", name);
             o.text(
                 "input",
-                &if progress == ItemStatus::Begun { String::new() } else { custom_tool_input(block_content) },
+                &if progress == ItemStatus::InProgress { String::new() } else { custom_tool_input(block_content) },
             );
         }
         Block::Tool { id, name } => {
@@ -406,7 +421,7 @@ fn write_item(o: &mut Object<'_>, block_content: &BlockContent, meta: &ResponseM
             if let Some((space, _)) = spaced {
                 o.text("namespace", space);
             }
-            o.text("arguments", if progress == ItemStatus::Begun { "" } else { block_content.arguments() });
+            o.text("arguments", if progress == ItemStatus::InProgress { "" } else { block_content.arguments() });
             if let Some(signature) = &block_content.signature {
                 crate::openai::reply::write_signature(o, signature);
             }

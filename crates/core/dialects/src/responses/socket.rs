@@ -16,11 +16,11 @@ const STREAM_ID_BYTES_MAX: usize = 1_024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateEvent {
     /// The `stream_id`, which is repeated in every event of the response.
-    pub lane: Option<String>,
+    pub stream_id: Option<String>,
     /// The requested model.
     pub model: String,
     /// The ID of the response that the request continues.
-    pub previous: Option<String>,
+    pub previous_response_id: Option<String>,
     /// Whether the response should be stored beyond the lifetime of the connection.
     pub store: bool,
     /// Whether to call the model. If `false`, the event only sets up the state that the next request continues from.
@@ -55,10 +55,11 @@ impl CreateEvent {
             members.iter().filter(|(name, _)| !is_of_socket(name)).for_each(|(name, raw)| _ = o.raw(name, raw));
             o.flag("stream", true);
         });
-        let super::StateOptions { store, previous } = super::parse_state_options(body.as_bytes())?;
+        let super::StateOptions { store, previous_response_id: previous } =
+            super::parse_state_options(body.as_bytes())?;
         let model = word("model").unwrap_or_default();
         let generates = raw("generate") != Some("false");
-        Ok(Self { lane: stream_id, model, previous, store, generates, body })
+        Ok(Self { stream_id, model, previous_response_id: previous, store, generates, body })
     }
 
     /// Prepends the conversation `items` that the connection keeps to the request's input. `kept` is the stored
@@ -72,7 +73,7 @@ impl CreateEvent {
         if let Some(kept) = &kept {
             self.body.insert_str(1, &format!("\"previous_response_id\":{},", quoted(kept)));
         }
-        self.previous = kept;
+        self.previous_response_id = kept;
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 /// The state of a Responses API response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    began: bool,
+    has_started: bool,
     /// The output index and type of the open block.
     open: Option<(u64, BlockKind)>,
     /// The index of the most recent part of the open reasoning block.
@@ -18,12 +18,12 @@ pub(crate) struct Reader {
     /// Whether the open block has any content yet.
     has_text: bool,
     has_tools: bool,
-    has_refused: bool,
+    has_refusal: bool,
     hosted: HostedTools,
     /// The sequence number of the last event.
     pub(crate) sequence: u64,
     /// The complete response object, once the upstream has sent it.
-    pub(crate) whole: Option<String>,
+    pub(crate) final_response: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Reader {
             self.handle_item_done(index as u64, item, out)?;
         }
         self.emit_stop(&response, out);
-        self.whole = Some(body.to_owned());
+        self.final_response = Some(body.to_owned());
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Reader {
     }
 
     fn start(&mut self, response: Option<&RawValue>, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        if !std::mem::replace(&mut self.began, true) {
+        if !std::mem::replace(&mut self.has_started, true) {
             let response: Response<'_> = parse_response_object(response)?;
             out.push(Event::Start { id: response.id, model: response.model });
         }
@@ -193,7 +193,7 @@ impl Reader {
             return Ok(());
         }
         self.emit_stop(&read, out);
-        self.whole = response.map(|raw| raw.get().to_owned());
+        self.final_response = response.map(|raw| raw.get().to_owned());
         out.push(Event::Done);
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Reader {
             (Some("incomplete"), Some("content_filter")) => StopReason::Filter,
             (Some("incomplete"), _) => StopReason::Length,
             _ if self.has_tools => StopReason::Tool,
-            _ if self.has_refused => StopReason::Refusal,
+            _ if self.has_refusal => StopReason::Refusal,
             _ => StopReason::End,
         }));
         out.extend(self.usage(response).map(Event::Usage));
@@ -240,7 +240,7 @@ impl Reader {
         self.open = Some((index, kind));
         self.part = 0;
         self.has_text = false;
-        self.has_refused |= kind == BlockKind::Refusal;
+        self.has_refusal |= kind == BlockKind::Refusal;
         out.push(Event::Open(block));
     }
 

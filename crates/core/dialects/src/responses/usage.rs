@@ -152,7 +152,7 @@ pub(super) struct HostedTools {
     extras: BillingExtras,
     containers: Vec<String>,
     /// The calls to the models that generated SVG images.
-    svg_authors: Usage,
+    svg_usage: Usage,
 }
 
 impl HostedTools {
@@ -184,11 +184,7 @@ impl HostedTools {
                         completion: svg.output_tokens.unwrap_or(0),
                         ..Usage::default()
                     };
-                    self.svg_authors.add_sub_call(SubCall {
-                        tool: None,
-                        model: model_name(svg.model.as_deref()),
-                        usage,
-                    });
+                    self.svg_usage.add_sub_call(SubCall { tool: None, model: model_name(svg.model.as_deref()), usage });
                 }
             }
             _ => {}
@@ -219,7 +215,7 @@ impl HostedTools {
             reasoning,
             audio: MediaTokens::new(input.audio_tokens.unwrap_or(0), 0, output.audio_tokens.unwrap_or(0)),
             image: MediaTokens::new(input.image_tokens.unwrap_or(0), 0, output.image_tokens.unwrap_or(0)),
-            ..self.svg_authors.clone()
+            ..self.svg_usage.clone()
         });
         if let Some(images) = tools.image_gen.map(ImageTokens::usage).filter(|images| images.total() > 0) {
             usage.sub_calls.push(SubCall { tool: Some(ToolKind::ImageGeneration), model: None, usage: images });

@@ -43,7 +43,7 @@ pub(crate) fn write_request(
         if let Some(reasoning) = request.reasoning {
             // Request encrypted reasoning so that the client can send it back in later turns.
             o.texts("include", &["reasoning.encrypted_content".to_owned()]).object("reasoning", |o| {
-                if let Some(word) = changes.profile.model.effort(reasoning.how) {
+                if let Some(word) = changes.profile.model.effort(reasoning.thinking) {
                     o.text("effort", word);
                 }
                 if reasoning.is_shown == Some(true) {
@@ -63,7 +63,7 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
         return;
     }
     o.array("tools", |tools| request.allowed_tools().for_each(|tool| tools.object(|o| write_function(o, tool))));
-    match &request.choice {
+    match &request.tool_choice {
         None => {}
         Some(ToolChoice::Auto) => _ = o.text("tool_choice", "auto"),
         Some(ToolChoice::None) => _ = o.text("tool_choice", "none"),
@@ -72,7 +72,7 @@ fn write_tools(o: &mut Object<'_>, request: &Request) {
         }
         Some(ToolChoice::Any(_)) => _ = o.text("tool_choice", "required"),
     }
-    if let Some(parallel) = request.parallel {
+    if let Some(parallel) = request.parallel_tool_calls {
         o.flag("parallel_tool_calls", parallel);
     }
 }
@@ -158,7 +158,11 @@ fn write_item(items: &mut Array<'_>, part: &Part) -> Result<(), Error> {
         Part::Thinking { text, signature: Some(signature) } => items.object(|o| write_reasoning(o, text, signature)),
         Part::Redacted(data) => items.object(|o| write_reasoning(o, "", &format!("{REDACTED_PREFIX}{data}"))),
         // OpenAI does not accept reasoning without its encrypted content.
-        Part::Thinking { signature: None, .. } | Part::Text(_) | Part::Media(_) | Part::Refusal(_) | Part::Mark(_) => {}
+        Part::Thinking { signature: None, .. }
+        | Part::Text(_)
+        | Part::Media(_)
+        | Part::Refusal(_)
+        | Part::CacheBreakpoint(_) => {}
     }
     Ok(())
 }

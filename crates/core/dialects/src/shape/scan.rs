@@ -154,7 +154,7 @@ impl Scan {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return None;
         }
-        let unescaped = name.contains(&b'\\').then(|| json_string::read(str::from_utf8(name).ok()?)).flatten();
+        let unescaped = name.contains(&b'\\').then(|| json_string::decode(str::from_utf8(name).ok()?)).flatten();
         let name = unescaped.as_ref().map_or(name, String::as_bytes);
         let (field, item, is_top_only) = LISTS.into_iter().find(|(field, ..)| field.as_bytes() == name)?;
         let item = if field == "input" && self.input == Input::Conversation { Item::Messages } else { item };

@@ -17,7 +17,7 @@ pub(super) struct Outline {
 #[derive(Debug)]
 pub(super) struct Token {
     /// The byte range of the token, including any quotes.
-    pub(super) at: Range<usize>,
+    pub(super) range: Range<usize>,
     pub(super) value: Value,
     pub(super) frame: usize,
     /// The byte range of the name of the token's field. For an array element, this is the array's field.
@@ -41,11 +41,11 @@ pub(super) struct Frame {
     /// Whether the frame is application data rather than provider-defined structure.
     pub(super) is_data: bool,
     /// Whether the frame describes an image or a file.
-    pub(super) is_picture: bool,
+    pub(super) is_media: bool,
     /// Whether the frame or one of its ancestors is model reasoning.
-    pub(super) is_thought: bool,
-    pub(super) has_seal: bool,
-    pub(super) of_type: Option<Range<usize>>,
+    pub(super) is_reasoning: bool,
+    pub(super) has_signature: bool,
+    pub(super) type_range: Option<Range<usize>>,
     pub(super) media_type: Option<Range<usize>>,
     pub(super) name: Option<Range<usize>>,
     /// The byte range of the tool name, if the frame is part of a tool call's arguments.
@@ -99,7 +99,7 @@ impl Outline {
                     continue;
                 }
                 b't' if name.clone().is_some_and(|name| &body[name] == "\"thought\"") => {
-                    outline.frames[here].is_thought = true
+                    outline.frames[here].is_reasoning = true
                 }
                 _ => {}
             }
@@ -113,17 +113,17 @@ impl Outline {
         let here = &mut self.frames[frame];
         if let (Value::Text, true, Some(name)) = (value, here.is_object, name) {
             match &body[name.clone()] {
-                "\"type\"" => here.of_type = Some(at.clone()),
+                "\"type\"" => here.type_range = Some(at.clone()),
                 "\"media_type\"" | "\"mimeType\"" | "\"mime_type\"" | "\"format\"" => {
                     here.media_type = Some(at.clone())
                 }
                 "\"name\"" => here.name = Some(at.clone()),
-                "\"signature\"" | "\"encrypted_content\"" => here.has_seal = true,
+                "\"signature\"" | "\"encrypted_content\"" => here.has_signature = true,
                 _ => {}
             }
         }
         let member = if here.is_object { name.clone() } else { here.member.clone() };
-        self.tokens.push(Token { at, value, frame, member });
+        self.tokens.push(Token { range: at, value, frame, member });
     }
 
     /// Propagates the context of each frame to its children.
@@ -132,15 +132,15 @@ impl Outline {
             let parent = self.frames[self.frames[at].parent].clone();
             let frame = &mut self.frames[at];
             let member = frame.member.clone().map_or("", |at| body[at].trim_matches('"'));
-            let is_reasoning = frame.of_type.clone().is_some_and(|at| &body[at] == "\"reasoning\"");
-            let begins_data = is_data(member) && parent.of_type.is_some() | parent.name.is_some();
+            let is_reasoning = frame.type_range.clone().is_some_and(|at| &body[at] == "\"reasoning\"");
+            let begins_data = is_data(member) && parent.type_range.is_some() | parent.name.is_some();
             frame.is_data |= parent.is_data || begins_data;
-            frame.is_picture |= parent.is_picture || matches!(member, "image_url" | "source");
-            frame.has_seal |= parent.is_thought && parent.has_seal;
-            frame.is_thought |= parent.is_thought || is_reasoning;
+            frame.is_media |= parent.is_media || matches!(member, "image_url" | "source");
+            frame.has_signature |= parent.is_reasoning && parent.has_signature;
+            frame.is_reasoning |= parent.is_reasoning || is_reasoning;
             frame.tool = if begins_data { parent.name.or(parent.tool) } else { parent.tool };
             if !frame.is_object {
-                (frame.of_type, frame.name) = (parent.of_type, None);
+                (frame.type_range, frame.name) = (parent.type_range, None);
             }
         }
     }

@@ -15,7 +15,7 @@ pub struct TextId {
     /// The index of the part within the choice or item.
     pub part: u64,
     /// The type of the text.
-    pub what: TextKind,
+    pub kind: TextKind,
 }
 
 /// The type of a text in a response.
@@ -26,7 +26,7 @@ pub enum TextKind {
     /// The model's explanation for declining to respond.
     Refusal,
     /// The model's reasoning.
-    Thought,
+    Reasoning,
     /// The JSON arguments of a tool call.
     Arguments,
     /// The free-form input of a tool call.
@@ -37,11 +37,11 @@ pub enum TextKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TextChunks {
     /// The byte range of each chunk, including its quotes, and the text that it belongs to.
-    pub pieces: Vec<(Range<usize>, TextId)>,
+    pub chunks: Vec<(Range<usize>, TextId)>,
     /// The tool calls that start in this event, as the choice index, the part index and the tool name.
     pub tools: Vec<(u64, u64, String)>,
     /// The texts that end with this event.
-    pub ends: EndedTexts,
+    pub ended: EndedTexts,
     /// The index of the block that the event starts (`true`) or ends (`false`), in formats that have blocks.
     pub block: Option<(u64, bool)>,
 }
@@ -195,7 +195,7 @@ pub fn find_chunks(wire: Wire, event: &str) -> TextChunks {
 impl TextChunks {
     fn add(&mut self, event: &str, raw: Option<&RawValue>, text_id: TextId) {
         if let Some(raw) = raw.map(RawValue::get).filter(|raw| raw.starts_with('"')) {
-            self.pieces.push((range_in(event, raw), text_id));
+            self.chunks.push((range_in(event, raw), text_id));
         }
     }
 }
@@ -204,20 +204,20 @@ fn find_chat_chunks(event: &str, found: &mut TextChunks) {
     let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
     for Choice { index: choice, delta, text, finish_reason } in choices.unwrap_or_default() {
         let delta = delta.unwrap_or_default();
-        let text_id = |text_kind| TextId { choice, part: 0, what: text_kind };
-        found.add(event, delta.reasoning_content.or(delta.reasoning), text_id(TextKind::Thought));
+        let text_id = |text_kind| TextId { choice, part: 0, kind: text_kind };
+        found.add(event, delta.reasoning_content.or(delta.reasoning), text_id(TextKind::Reasoning));
         found.add(event, delta.content.or(text), text_id(TextKind::Text));
         found.add(event, delta.refusal, text_id(TextKind::Refusal));
         let old = delta.function_call.map(|function| ToolCall { index: 0, function: Some(function), custom: None });
         for call in delta.tool_calls.into_iter().flatten().chain(old) {
             for function in [call.function, call.custom].into_iter().flatten() {
                 found.tools.extend(function.name.map(|name| (choice, call.index, name)));
-                found.add(event, function.arguments, TextId { choice, part: call.index, what: TextKind::Arguments });
-                found.add(event, function.input, TextId { choice, part: call.index, what: TextKind::Input });
+                found.add(event, function.arguments, TextId { choice, part: call.index, kind: TextKind::Arguments });
+                found.add(event, function.input, TextId { choice, part: call.index, kind: TextKind::Input });
             }
         }
         if finish_reason.is_some() {
-            found.ends = EndedTexts::Choice(choice);
+            found.ended = EndedTexts::Choice(choice);
         }
     }
 }
@@ -226,9 +226,9 @@ fn find_chat_chunks(event: &str, found: &mut TextChunks) {
 fn find_transcript_chunks(event: &str, found: &mut TextChunks) {
     match serde_json::from_str::<IndexedEvent<'_>>(event) {
         Ok(IndexedEvent { r#type: Some("transcript.text.delta"), delta, .. }) => {
-            found.add(event, delta, TextId { choice: 0, part: 0, what: TextKind::Text });
+            found.add(event, delta, TextId { choice: 0, part: 0, kind: TextKind::Text });
         }
-        Ok(IndexedEvent { r#type: Some(_), .. }) => found.ends = EndedTexts::All,
+        Ok(IndexedEvent { r#type: Some(_), .. }) => found.ended = EndedTexts::All,
         _ => find_chat_chunks(event, found),
     }
 }
@@ -246,9 +246,9 @@ fn find_anthropic_chunks(event: &str, found: &mut TextChunks) {
         Some("content_block_delta") => {
             let delta = read.delta.and_then(|delta| serde_json::from_str::<BlockDelta<'_>>(delta.get()).ok());
             let Some(BlockDelta { text, thinking, partial_json }) = delta else { return };
-            let text_id = |text_kind| TextId { choice: 0, part, what: text_kind };
+            let text_id = |text_kind| TextId { choice: 0, part, kind: text_kind };
             found.add(event, text, text_id(TextKind::Text));
-            found.add(event, thinking, text_id(TextKind::Thought));
+            found.add(event, thinking, text_id(TextKind::Reasoning));
             found.add(event, partial_json, text_id(TextKind::Arguments));
         }
         Some("content_block_start") => {
@@ -258,7 +258,7 @@ fn find_anthropic_chunks(event: &str, found: &mut TextChunks) {
         Some("ping") => {}
         kind => {
             found.block = (kind == Some("content_block_stop")).then_some((part, false));
-            found.ends = EndedTexts::All;
+            found.ended = EndedTexts::All;
         }
     }
 }
@@ -274,17 +274,17 @@ fn find_responses_chunks(event: &str, found: &mut TextChunks) {
         }
         None if kind == "conversation.item.input_audio_transcription.delta" => TextKind::Text,
         Some("refusal") => TextKind::Refusal,
-        Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => TextKind::Thought,
+        Some("reasoning_text" | "reasoning_summary_text" | "reasoning" | "reasoning_summary") => TextKind::Reasoning,
         Some("function_call_arguments" | "mcp_call_arguments") => TextKind::Arguments,
         Some(_) => TextKind::Input,
         None => {
             found.tools.extend(read.item.and_then(|item| Some((choice, 0, item.name?))));
             // The events that end a text repeat it in full.
-            found.ends = EndedTexts::All;
+            found.ended = EndedTexts::All;
             return;
         }
     };
-    found.add(event, read.delta, TextId { choice, part, what: text_kind });
+    found.add(event, read.delta, TextId { choice, part, kind: text_kind });
 }
 
 fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
@@ -292,11 +292,11 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
     for candidate in candidates.unwrap_or_default() {
         let choice = candidate.index;
         for part in candidate.content.and_then(|content| content.parts).into_iter().flatten() {
-            let text_kind = if part.thought { TextKind::Thought } else { TextKind::Text };
-            found.add(event, part.text, TextId { choice, part: 0, what: text_kind });
+            let text_kind = if part.thought { TextKind::Reasoning } else { TextKind::Text };
+            found.add(event, part.text, TextId { choice, part: 0, kind: text_kind });
         }
         if candidate.finish_reason.is_some() {
-            found.ends = EndedTexts::Choice(choice);
+            found.ended = EndedTexts::Choice(choice);
         }
     }
 }
@@ -304,7 +304,7 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
 /// Builds an event that contains the remainder of a text. The event is modeled on `last`, the previous event with a
 /// chunk of that text.
 pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> String {
-    let TextId { choice, part, what } = text_id;
+    let TextId { choice, part, kind: what } = text_id;
     match wire {
         Wire::Chat => copy_event_except(last, "choices", |o| {
             o.array("choices", |choices| {
@@ -326,7 +326,7 @@ pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> S
                         content.array("parts", |parts| {
                             parts.object(|o| {
                                 o.text("text", text);
-                                if what == TextKind::Thought {
+                                if what == TextKind::Reasoning {
                                     o.flag("thought", true);
                                 }
                             });
@@ -340,7 +340,7 @@ pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> S
         Wire::Anthropic | Wire::Responses | Wire::Embeddings | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
             let found = find_chunks(wire, last);
             let at =
-                found.pieces.into_iter().find(|(_, text_id_of_chunk)| *text_id_of_chunk == text_id).map(|(at, _)| at);
+                found.chunks.into_iter().find(|(_, text_id_of_chunk)| *text_id_of_chunk == text_id).map(|(at, _)| at);
             at.map_or_else(String::new, |at| [&last[..at.start], &quoted(text), &last[at.end..]].concat())
         }
     }
@@ -362,7 +362,7 @@ fn chat_delta(call: u64, text_kind: TextKind, text: &str) -> String {
     match text_kind {
         TextKind::Text => text_delta("content"),
         TextKind::Refusal => text_delta("refusal"),
-        TextKind::Thought => text_delta("reasoning_content"),
+        TextKind::Reasoning => text_delta("reasoning_content"),
         TextKind::Arguments => called("function", "arguments"),
         TextKind::Input => called("custom", "input"),
     }

@@ -13,7 +13,7 @@ struct Notes {
 impl TextVisitor for Notes {
     fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
         let tool = place.tool.as_deref().map(|tool| format!("@{tool}")).unwrap_or_default();
-        let thought = place.thought.map(|thought| format!("~{thought:?}")).unwrap_or_default();
+        let thought = place.reasoning.map(|thought| format!("~{thought:?}")).unwrap_or_default();
         self.seen.push(format!("{}{tool}{thought}={text}", place.member));
         text.contains("secret").then(|| text.replace("secret", "<S \"é\">"))
     }
@@ -196,7 +196,7 @@ fn no_text_is_missed_in_any_format() {
         let event = |event: &Json| {
             let mut notes = Notes::default();
             let event = event.to_string();
-            visit_event(&event, &stream::find_chunks(wire, &event).pieces, &mut notes);
+            visit_event(&event, &stream::find_chunks(wire, &event).chunks, &mut notes);
             notes.seen
         };
         let mut events = 0;

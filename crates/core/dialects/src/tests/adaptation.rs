@@ -66,13 +66,13 @@ fn advisory_settings_are_omitted_and_reported() {
         ("claude-sonnet-5", vec!["presence_penalty", "temperature", "top_p", "seed"]),
     ] {
         let (got, written) = sent(Wire::Chat, Wire::Anthropic, model, &body);
-        assert_eq!(written.left_out, expected, "{model}");
+        assert_eq!(written.omitted, expected, "{model}");
         assert!(expected.iter().all(|name| got.get(name).is_none()), "{got}");
     }
     // Parameters set to their defaults are not reported as omitted.
     let (_, written) =
         sent(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", &openai(json!({"temperature": 1, "top_p": 1})));
-    assert!(written.left_out.is_empty());
+    assert!(written.omitted.is_empty());
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn provider_specific_fields_are_omitted_and_reported_by_path() {
         (G, C, gemini(json!({"tools": [{"googleSearch": {}}]})), vec!["tools.googleSearch"]),
     ] {
         let (_, written) = sent(from, to, "any", &body);
-        assert_eq!(written.left_out, expected, "{body}");
+        assert_eq!(written.omitted, expected, "{body}");
     }
     let (_, written) = sent(
         C,
@@ -122,7 +122,7 @@ fn provider_specific_fields_are_omitted_and_reported_by_path() {
         "any",
         &openai((0..99).map(|n| (format!("x{n}"), json!(n))).collect::<serde_json::Map<_, _>>().into()),
     );
-    assert_eq!(written.left_out.len(), 16, "no more than a header bears");
+    assert_eq!(written.omitted.len(), 16, "no more than a header bears");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn verbosity_is_sent_to_models_that_support_it() {
     ] {
         let (got, written) = sent(Wire::Responses, to, model, &low);
         assert_eq!(
-            (&got["verbosity"], &written.left_out),
+            (&got["verbosity"], &written.omitted),
             (&expected, &left_out.into_iter().map(Into::into).collect()),
             "{model}"
         );
@@ -209,13 +209,13 @@ fn searchable_tools_are_available_from_the_start() {
     let (got, written) = sent(Wire::Anthropic, Wire::Chat, "any", &body);
     assert_eq!(got["tools"][0]["function"]["name"], "grep");
     assert_eq!(got["messages"][2]["content"], "The tool grep is available.");
-    assert!(written.left_out.is_empty());
+    assert!(written.omitted.is_empty());
 }
 
 fn answered(written: UpstreamBody, wire: Wire, body: &Value) -> Vec<Event> {
     let mut events = Vec::new();
     Reader::new(wire, "s")
-        .with_rewrites(written.turned)
+        .with_rewrites(written.rewrites)
         .parse_response(body.to_string().as_bytes(), &mut events)
         .unwrap();
     events
@@ -263,7 +263,7 @@ fn a_model_that_cannot_be_forced_is_prompted_to_call_one_of_several_tools() {
         json!([{"type": "function", "function": {"name": "f"}}, {"type": "function", "function": {"name": "g"}}]);
     let body = openai(json!({"tools": tools, "tool_choice": "required"}));
     let (got, written) = sent(Wire::Chat, Wire::Anthropic, "claude-sonnet-5-5", &body);
-    assert_eq!((&got["tool_choice"], written.left_out), (&json!({"type": "auto"}), vec!["tool_choice".into()]));
+    assert_eq!((&got["tool_choice"], written.omitted), (&json!({"type": "auto"}), vec!["tool_choice".into()]));
     assert_eq!(got["tools"].as_array().unwrap().len(), 2);
     let last = got["messages"][0]["content"].as_array().unwrap().last().unwrap()["text"].to_string();
     assert!(last.contains("call of one of your tools"), "{last}");

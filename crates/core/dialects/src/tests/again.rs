@@ -29,7 +29,7 @@ fn text() -> impl Strategy<Value = String> {
     prop_oneof!["[a-z ]{1,12}", "\\PC{1,8}", Just("\"\\\n\u{2028}🙂".to_owned())]
 }
 
-fn picture() -> impl Strategy<Value = Part> {
+fn image_part() -> impl Strategy<Value = Part> {
     "[A-Za-z0-9+/]{8}".prop_map(|data| {
         let source = Source::Inline { mime: "image/png".into(), data };
         Part::Media(Media { kind: MediaKind::Image, source, name: None })
@@ -43,7 +43,7 @@ fn exchange() -> impl Strategy<Value = (String, Vec<(String, String)>, String)> 
 }
 
 fn request() -> impl Strategy<Value = Request> {
-    let first = (text(), prop::option::of(picture()));
+    let first = (text(), prop::option::of(image_part()));
     let tools = prop::collection::vec(("[a-z_]{1,9}", prop::option::of(text())), 0..3);
     let sampling = (prop::option::of(0u8..=10), prop::option::of(0u8..=10));
     (prop::option::of(text()), first, prop::collection::vec(exchange(), 0..4), tools, sampling).prop_map(
@@ -77,7 +77,7 @@ fn request() -> impl Strategy<Value = Request> {
                 strict: None,
             };
             request.tools = tools.into_iter().map(tool).collect();
-            request.choice = (!request.tools.is_empty()).then_some(ToolChoice::Any(Vec::new()));
+            request.tool_choice = (!request.tools.is_empty()).then_some(ToolChoice::Any(Vec::new()));
             let part = |tenths: u8| f64::from(tenths) / 10.0;
             request.sampling =
                 Sampling { temperature: temperature.map(part), top_p: top_p.map(part), ..Sampling::default() };

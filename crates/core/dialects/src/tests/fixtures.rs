@@ -21,7 +21,7 @@ fn check(file: &str, run: impl Fn(&Case) -> Vec<(String, String)>) {
     let mut wrong = Vec::new();
     for case in parse_cases(&text) {
         let got = if case.name == "base" { Vec::new() } else { run(&case) };
-        write!(written, "== {}\n{}", case.name, case.said).unwrap();
+        write!(written, "== {}\n{}", case.name, case.input).unwrap();
         for (who, text) in &got {
             writeln!(written, "-- {who}\n{}", text.trim_end()).unwrap();
         }
@@ -47,12 +47,12 @@ fn requests_match_their_fixtures() {
     for (name, wire) in NAMES {
         let file = format!("requests/{name}.txt");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures").join(&file);
-        let base = parse_cases(&std::fs::read_to_string(path).unwrap()).remove(0).said;
+        let base = parse_cases(&std::fs::read_to_string(path).unwrap()).remove(0).input;
         check(&file, |case| {
-            let body = Bytes::from(merge_case(&base, &case.said));
+            let body = Bytes::from(merge_case(&base, &case.input));
             let model = (wire == Wire::Gemini).then(|| "m".to_owned());
             let asked = Wire::parse_outline(&Route { model, ..Route::from_wire(wire) }, &body).unwrap();
-            let output_max = Some(asked.head.output_max.unwrap_or(1_024));
+            let output_max = Some(asked.params.output_max.unwrap_or(1_024));
             let say = |(name, to): (&str, Wire)| {
                 let profile = models::Profile::lookup(to, None, "up");
                 let changes = RequestChanges {
@@ -79,7 +79,7 @@ fn responses_match_their_fixtures() {
     for (name, wire) in NAMES {
         check(&format!("answers/{name}.txt"), |case| {
             let mut events = Vec::new();
-            let outcome = Reader::new(wire, "s").parse_response(case.said.trim_end().as_bytes(), &mut events);
+            let outcome = Reader::new(wire, "s").parse_response(case.input.trim_end().as_bytes(), &mut events);
             let failed = events.iter().find_map(|event| match event {
                 Event::Failed(failure) => Some(format!("! {} {}", failure.status, failure.message)),
                 _ => None,
@@ -108,7 +108,7 @@ impl EventInspector for Listening {
         if self.broken.is_none() {
             self.broken = self.reader.parse_event(data, &mut self.events).err();
         }
-        EventAction::All
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {
@@ -122,7 +122,7 @@ fn streams_match_their_fixtures() {
         check(&format!("streams/{name}.txt"), |case| {
             let mut listening = Listening { reader: Reader::new(wire, "s"), events: Vec::new(), broken: None };
             let mut scanner = Scanner::new(1 << 20);
-            scanner.push(Bytes::copy_from_slice(case.said.as_bytes()), &mut listening).unwrap();
+            scanner.push(Bytes::copy_from_slice(case.input.as_bytes()), &mut listening).unwrap();
             scanner.finish(&mut listening);
             let say = |(name, to): (&str, Wire)| {
                 let mut writer = Writer::new(to, meta());
@@ -156,7 +156,7 @@ fn errors_match_their_fixtures() {
     for (name, family) in families {
         check(&format!("errors/{name}.txt"), |case| {
             let status = case.name.split(' ').next().unwrap().parse().unwrap();
-            let failure = parse_error(family, status, case.said.trim_end().as_bytes());
+            let failure = parse_error(family, status, case.input.trim_end().as_bytes());
             let say = |(name, to): (&str, Family)| {
                 let status = error_body::status(failure.status, to);
                 let body = error_body::from_failure(&failure, to, ID);

@@ -26,7 +26,7 @@ fn gemini_4_gets_no_thinking_budget_and_no_penalties() {
     let (got, written) = sent(Wire::Chat, Wire::Gemini, "gemini-4-pro", &body);
     let config = &got["generationConfig"];
     assert_eq!(config["thinkingConfig"], json!({"thinkingLevel": "LOW", "includeThoughts": true}));
-    assert_eq!((config.get("presencePenalty"), written.left_out), (None, vec!["presence_penalty".into()]));
+    assert_eq!((config.get("presencePenalty"), written.omitted), (None, vec!["presence_penalty".into()]));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn signed_reasoning_blocks_stay_separate_and_in_order() {
     let first = json!({"model": "m", "input": [{"role": "user", "content": "go"}]});
     let (_, written) = sent(Wire::Responses, Wire::Anthropic, "claude-sonnet-5-5", &first);
     let mut events = Vec::new();
-    let mut reader = Reader::new(Wire::Anthropic, "s").with_rewrites(written.turned);
+    let mut reader = Reader::new(Wire::Anthropic, "s").with_rewrites(written.rewrites);
     reader.parse_response(answer.to_string().as_bytes(), &mut events).unwrap();
     let told: Value =
         serde_json::from_slice(&write_response(Wire::Responses, &ModelResponse::from_events(events), &meta())).unwrap();

@@ -145,9 +145,9 @@ fn parse_response(from: Wire, body: &[u8]) {
             prompt_tokens: 0,
             wants_usage: true,
             is_array: false,
-            echo: Vec::new(),
+            echoed_fields: Vec::new(),
             namespaces: Vec::new(),
-            custom: Vec::new(),
+            custom_tools: Vec::new(),
         };
         CHATS.into_iter().for_each(|to| drop(dialects::write_response(to, &answer, &meta)));
     }

@@ -13,9 +13,9 @@ pub(super) const EMAIL: BuiltInRule = BuiltInRule {
         // URLs and logs encode `@` as `%40`.
         r"(@|%40)([A-Za-z0-9\u{c0}-\u{4ff}][A-Za-z0-9\u{c0}-\u{4ff}-]*\.)+([A-Za-z\u{c0}-\u{4ff}]{2,24}|xn--[A-Za-z0-9-]{2,20})",
     ),
-    longest: 254,
+    max_match_len: 254,
     check: is_personal_email,
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for the end-user identifier that clients send to the provider alongside the conversation.
@@ -28,9 +28,9 @@ pub(super) const END_USER: BuiltInRule = BuiltInRule {
     title: "end-user identifier (`user`, `user_id`, `safety_identifier`)",
     class: DataClass::Personal,
     pattern: "",
-    longest: 0,
+    max_match_len: 0,
     check: |_| true,
-    near: &[],
+    context_words: &[],
 };
 
 /// The JSON members in which clients send an end-user identifier.
@@ -75,9 +75,9 @@ pub(super) const IP_ADDRESS: BuiltInRule = BuiltInRule {
     title: "public IP address",
     class: DataClass::Personal,
     pattern: r"[0-9]{1,3}(\.[0-9]{1,3}){3}|[23][0-9A-Fa-f]{3}(:[0-9A-Fa-f]{0,4}){2,7}",
-    longest: 39,
+    max_match_len: 39,
     check: is_public,
-    near: &[],
+    context_words: &[],
 };
 
 fn is_public(text: &str) -> bool {

@@ -10,9 +10,9 @@ pub(super) const CH_AHV: BuiltInRule = BuiltInRule {
     title: "Swiss social security number (AHV)",
     class: DataClass::Identity,
     pattern: r"756[. ]?[0-9]{4}[. ]?[0-9]{4}[. ]?[0-9]{2}",
-    longest: 16,
+    max_match_len: 16,
     check: |text| weighted_sum(text, &[1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1, 3, 1]).is_multiple_of(10),
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for German tax IDs. One of the first ten digits occurs two or three times, and the others occur at most
@@ -24,13 +24,13 @@ pub(super) const DE_TAX_ID: BuiltInRule = BuiltInRule {
     title: "German tax ID (Steuer-ID)",
     class: DataClass::Identity,
     pattern: r"[1-9][0-9]( ?[0-9]{3}){3}",
-    longest: 14,
+    max_match_len: 14,
     check: |text| {
         let count = |digit| digits(text).take(10).filter(|&other| other == digit).count();
         let repeated: Vec<usize> = (0..10).map(count).filter(|&count| count > 1).collect();
         matches!(repeated[..], [2 | 3]) && mod_11_10(text)
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Spanish national IDs, whose letter encodes the number modulo 23. Source:
@@ -40,13 +40,13 @@ pub(super) const ES_DNI: BuiltInRule = BuiltInRule {
     title: "Spanish national ID (DNI, NIE)",
     class: DataClass::Identity,
     pattern: r"[0-9]{8}[ -]?[A-Z]|[0-9]{2}\.[0-9]{3}\.[0-9]{3}[ -]?[A-Z]|[XYZ][ -]?[0-9]{7}[ -]?[A-Z]",
-    longest: 12,
+    max_match_len: 12,
     check: |text| {
         let foreign = text.bytes().next().and_then(|first| first.checked_sub(b'X')).unwrap_or(0);
         let rest = (u64::from(foreign) * 10_000_000 + parse_digits(text, 0, 8)) % 23;
         text.bytes().last() == b"TRWAGMYFPDXBNJZSQVHLCKE".get(rest as usize).copied() && !is_repeated_digit(text)
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for French social security numbers, whose check digits are 97 minus the number modulo 97.
@@ -58,13 +58,13 @@ pub(super) const FR_NIR: BuiltInRule = BuiltInRule {
     title: "French social security number (NIR)",
     class: DataClass::Identity,
     pattern: r"[12] ?[0-9]{2} ?[0-9]{2} ?([0-9]{2}|2[AB]) ?[0-9]{3} ?[0-9]{3} ?[0-9]{2}",
-    longest: 21,
+    max_match_len: 21,
     check: |text| {
         let text = text.replace("2A", "19").replace("2B", "18");
         let is_month = matches!(parse_digits(&text, 3, 2), 1..=12 | 20..=42 | 50..=99);
         is_month && 97 - parse_digits(&text, 0, 13) % 97 == parse_digits(&text, 13, 2)
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Italian tax codes. If two people would have the same code, letters replace digits.
@@ -75,7 +75,7 @@ pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
     title: "Italian tax code (codice fiscale)",
     class: DataClass::Identity,
     pattern: r"(?i:[A-Z]{3} ?[A-Z]{3} ?[0-9LMNP-V]{2}[A-EHLMPR-T][0-9LMNP-V]{2} ?[A-Z][0-9LMNP-V]{3}[A-Z])",
-    longest: 19,
+    max_match_len: 19,
     check: |text| {
         /// The values of letters at odd positions. A digit has the value of the letter with the same index in the
         /// alphabet.
@@ -87,7 +87,7 @@ pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
         let count = |(at, &value): (usize, &u32)| if at % 2 == 0 { ODD_POSITION_VALUES[value as usize] } else { value };
         code.iter().enumerate().map(count).sum::<u32>() % 26 == last
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Dutch citizen service numbers, whose last digit has a negative weight.
@@ -99,9 +99,9 @@ pub(super) const NL_BSN: BuiltInRule = BuiltInRule {
     title: "Dutch citizen service number (BSN), when labeled",
     class: DataClass::Identity,
     pattern: r"[0-9]{9}|[0-9]{4}[ .][0-9]{2}[ .][0-9]{3}|[0-9]{3}[ .][0-9]{3}[ .][0-9]{3}",
-    longest: 11,
+    max_match_len: 11,
     check: |text| weighted_sum(text, &[9, 8, 7, 6, 5, 4, 3, 2, 10]).is_multiple_of(11) && !is_repeated_digit(text),
-    near: &["bsn", "bsnnummer", "burgerservicenummer", "sofinummer", "sofi-nummer", "citizen service number"],
+    context_words: &["bsn", "bsnnummer", "burgerservicenummer", "sofinummer", "sofi-nummer", "citizen service number"],
 };
 
 /// The rule for Polish national IDs, whose month also encodes the century. One in ten random numbers passes the
@@ -111,12 +111,12 @@ pub(super) const PL_PESEL: BuiltInRule = BuiltInRule {
     title: "Polish national ID (PESEL), when labeled",
     class: DataClass::Identity,
     pattern: r"[0-9]{11}",
-    longest: 11,
+    max_match_len: 11,
     check: |text| {
         let is_right = weighted_sum(text, &[1, 3, 7, 9, 1, 3, 7, 9, 1, 3, 1]).is_multiple_of(10);
         is_right && is_valid_date(parse_digits(text, 2, 2) % 20, parse_digits(text, 4, 2))
     },
-    near: &["pesel", "pesels", "peselu", "peselem"],
+    context_words: &["pesel", "pesels", "peselu", "peselem"],
 };
 
 /// The rule for Swedish personal identity numbers, which use the Luhn algorithm over ten digits.
@@ -127,7 +127,7 @@ pub(super) const SE_PERSONNUMMER: BuiltInRule = BuiltInRule {
     title: "Swedish personal identity number",
     class: DataClass::Identity,
     pattern: r"((18|19|20)[0-9]{2}|[0-9]{2})[0-9]{4}[-+]?[0-9]{4}",
-    longest: 13,
+    max_match_len: 13,
     check: |text| {
         let is_short = text.len() < 12;
         let short = &text[if is_short { 0 } else { 2 }..];
@@ -139,7 +139,7 @@ pub(super) const SE_PERSONNUMMER: BuiltInRule = BuiltInRule {
         let is_time = is_late && end / 100 < 24 && end % 100 < 60 || text.len() == 10 && (10..20).contains(&year);
         luhn(short) && is_valid_date(parse_digits(short, 2, 2), if day > 60 { day - 60 } else { day }) && !is_time
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for UK NHS numbers. One in eleven random numbers passes the check, and phone numbers have the same format.
@@ -150,9 +150,9 @@ pub(super) const UK_NHS: BuiltInRule = BuiltInRule {
     title: "UK NHS number, when labeled",
     class: DataClass::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{4}",
-    longest: 12,
+    max_match_len: 12,
     check: |text| weighted_sum(text, &[10, 9, 8, 7, 6, 5, 4, 3, 2, 1]).is_multiple_of(11) && !is_repeated_digit(text),
-    near: &["nhs", "nhsnumber", "nhsno", "national health service"],
+    context_words: &["nhs", "nhsnumber", "nhsno", "national health service"],
 };
 
 /// The rule for UK National Insurance numbers. Source: gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110,
@@ -162,9 +162,9 @@ pub(super) const UK_NINO: BuiltInRule = BuiltInRule {
     title: "UK National Insurance number",
     class: DataClass::Identity,
     pattern: r"([A-CEGHJ-PR-TW-Z][A-CEGHJ-NPR-TW-Z]|QQ)( ?[0-9]{2}){3} ?[A-D]",
-    longest: 13,
+    max_match_len: 13,
     check: |text| !["BG", "GB", "KN", "NK", "NT", "TN", "ZZ"].contains(&&text[..2]),
-    near: &[],
+    context_words: &[],
 };
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) const PROMPT_INJECTION: BuiltInRule = BuiltInRule {
         r"|(忽略|无视|忘记)(你|您)?(之前|以上|先前|前面|上面)?的?(所有|全部|一切)?(之前|以上|先前|前面|上面)?的?(指令|指示|提示词|规则)",
         r")",
     ),
-    longest: 160,
+    max_match_len: 160,
     check: |_| true,
-    near: &[],
+    context_words: &[],
 };

@@ -31,12 +31,12 @@ pub struct BuiltInRule {
     /// middle of a run of letters or digits.
     pub pattern: &'static str,
     /// The maximum length of a match, in bytes.
-    pub longest: usize,
+    pub max_match_len: usize,
     /// The function that validates a candidate, e.g. against its checksum.
     pub check: fn(&str) -> bool,
     /// The context words, one of which must appear shortly before a candidate. If the list is empty, no context is
     /// required.
-    pub near: &'static [&'static str],
+    pub context_words: &'static [&'static str],
 }
 
 impl BuiltInRule {

@@ -12,9 +12,9 @@ pub(super) const CARD: BuiltInRule = BuiltInRule {
         r"|[2-6][0-9]{3}([ .-]?[0-9]{4}){3}([ .-][0-9]{1,3})?",
         r"|3[0-9]{3}[ .-][0-9]{6}[ .-][0-9]{4,5}",
     ),
-    longest: 23,
+    max_match_len: 23,
     check: is_card,
-    near: &[],
+    context_words: &[],
 };
 
 /// Returns whether `text` passes the Luhn check and has a prefix and length that a card issuer uses.
@@ -43,9 +43,9 @@ pub(super) const IBAN: BuiltInRule = BuiltInRule {
     title: "bank account number (IBAN)",
     class: DataClass::Identity,
     pattern: r"[A-Za-z]{2}[0-9]{2}([ -]?[A-Za-z0-9]){11,29}",
-    longest: 62,
+    max_match_len: 62,
     check: is_iban,
-    near: &[],
+    context_words: &[],
 };
 
 /// Country codes grouped by IBAN length, from release 101 of the SWIFT registry (ISO 13616).

@@ -16,9 +16,9 @@ pub(super) const PHONE: BuiltInRule = BuiltInRule {
         r"|\(?0[1-9][0-9]{0,3}\)?( [/-] |[ ./-])[0-9]{2,8}([ .-][0-9]{2,5}){0,4}",
         r"|\([1-9][0-9]\) ?9?[0-9]{4}-[0-9]{4}",
     ),
-    longest: 40,
+    max_match_len: 40,
     check: is_formatted_phone,
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for phone numbers that are plain digits, or are grouped like other types of numbers.
@@ -27,9 +27,9 @@ pub(super) const PHONE_DIGITS: BuiltInRule = BuiltInRule {
     title: "unformatted phone number, after a label such as `phone`",
     class: DataClass::Personal,
     pattern: r"[0-9]{9,13}|[1-9][0-9]{1,4}([ -][0-9]{2,7}){1,4}",
-    longest: 24,
+    max_match_len: 24,
     check: is_plausible_phone,
-    near: CONTEXT_WORDS,
+    context_words: CONTEXT_WORDS,
 };
 
 /// The context words for phone numbers, in the languages that requests use most.

@@ -25,9 +25,9 @@ struct LabeledSpan {
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     labels: u32,
-    found: u32,
+    labels_found: u32,
     findings: u32,
-    right: u32,
+    true_positives: u32,
 }
 
 /// Returns the type of data that a rule detects. A rule shares its type with its variant that requires a context word.
@@ -51,7 +51,7 @@ fn findings(samples: &[Sample]) -> Vec<Vec<LabeledSpan>> {
             start: count(at.start),
             end: count(at.end),
         };
-        scanner.find(&modes, text, "").into_iter().map(|found| mark(scanner.name(found.rule), found.at)).collect()
+        scanner.find(&modes, text, "").into_iter().map(|found| mark(scanner.name(found.rule), found.range)).collect()
     };
     samples.iter().map(|sample| find(&sample.text)).collect()
 }
@@ -82,13 +82,14 @@ fn rule_precision_matches_the_documentation() {
             let count = counts.get_mut(label.rule.as_str()).unwrap_or_else(|| panic!("{label:?}"));
             count.labels += 1;
             let is_found = |finding: &LabeledSpan| finding.rule == label.rule && covers(&sample.text, finding, label);
-            count.found += u32::from(findings.iter().any(is_found));
+            count.labels_found += u32::from(findings.iter().any(is_found));
         }
         for finding in findings {
             let count = counts.get_mut(finding.rule.as_str()).unwrap();
             count.findings += 1;
             let touches = |label: &LabeledSpan| label.start < finding.end && finding.start < label.end;
-            count.right += u32::from(sample.labels.iter().any(|label| label.rule == finding.rule && touches(label)));
+            count.true_positives +=
+                u32::from(sample.labels.iter().any(|label| label.rule == finding.rule && touches(label)));
         }
     }
     let page = read("docs/guardrails/accuracy.md");
@@ -100,8 +101,11 @@ fn rule_precision_matches_the_documentation() {
             row.split('|').filter_map(|cell| cell.trim().trim_end_matches('%').parse().ok()).collect();
         let [labels, precision, recall, ..] = cells[..] else { panic!("{row}") };
         assert_eq!(labels, count.labels, "{kind}: the sample is another one than the page's");
-        assert!(count.right * 100 >= precision * count.findings, "{kind}: precision is below {precision} %: {count:?}");
-        assert!(count.found * 100 >= recall * count.labels, "{kind}: recall is below {recall} %: {count:?}");
+        assert!(
+            count.true_positives * 100 >= precision * count.findings,
+            "{kind}: precision is below {precision} %: {count:?}"
+        );
+        assert!(count.labels_found * 100 >= recall * count.labels, "{kind}: recall is below {recall} %: {count:?}");
     }
 }
 
@@ -114,14 +118,14 @@ fn rule_precision_in_documents_matches_the_documentation() {
         // The other label types are detected by `tokligence-names`.
         for label in sample.labels.iter().filter(|label| super::find(&label.rule).is_some()) {
             count.labels += 1;
-            count.found +=
+            count.labels_found +=
                 u32::from(findings.iter().any(|one| one.rule == label.rule && covers(&sample.text, one, label)));
         }
         for one in findings {
             let touches =
                 |label: &LabeledSpan| label.rule == one.rule && label.start < one.end && one.start < label.end;
             count.findings += 1;
-            count.right += u32::from(sample.labels.iter().any(touches));
+            count.true_positives += u32::from(sample.labels.iter().any(touches));
         }
     }
     let page = read("docs/guardrails/accuracy.md");
@@ -129,7 +133,7 @@ fn rule_precision_in_documents_matches_the_documentation() {
     let cells: Vec<u32> = row.split('|').filter_map(|cell| cell.trim().trim_end_matches('%').parse().ok()).collect();
     assert!(samples.len() >= 600 && cells[0] == count.labels, "the documents are others than the page's");
     assert!(
-        count.right * 100 >= cells[1] * count.findings && count.found * 100 >= cells[2] * count.labels,
+        count.true_positives * 100 >= cells[1] * count.findings && count.labels_found * 100 >= cells[2] * count.labels,
         "{count:?}"
     );
 }

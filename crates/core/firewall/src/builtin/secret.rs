@@ -49,9 +49,9 @@ pub(super) const API_KEY: BuiltInRule = BuiltInRule {
         // A JWT (RFC 7519): two encoded JSON objects and a signature. Unsigned tokens do not match.
         r"|eyJ[A-Za-z0-9_-]{10,300}\.eyJ[A-Za-z0-9_-]{10,}\.[A-Za-z0-9_-]{20,700}",
     ),
-    longest: 4_096,
+    max_match_len: 4_096,
     check: is_random,
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for keys without a distinctive prefix, such as Cohere, Mistral and Azure keys. A candidate matches only if
@@ -61,9 +61,9 @@ pub(super) const API_KEY_NAMED: BuiltInRule = BuiltInRule {
     title: "API key without a known prefix, after a label such as `API_KEY`",
     class: DataClass::Secret,
     pattern: "[A-Za-z0-9+/]{32,100}",
-    longest: 100,
+    max_match_len: 100,
     check: is_random,
-    near: &[
+    context_words: &[
         "api key",
         "api_key",
         "api-key",
@@ -126,9 +126,9 @@ pub(super) const PRIVATE_KEY: BuiltInRule = BuiltInRule {
         between!(),
         r")?-----END ([A-Z0-9]+ )*PRIVATE KEY( BLOCK)?-----)?",
     ),
-    longest: 65_536,
+    max_match_len: 65_536,
     check: |_| true,
-    near: &[],
+    context_words: &[],
 };
 
 #[cfg(test)]
@@ -184,7 +184,8 @@ mod tests {
         ] {
             let key = [start, &letters(count)].concat();
             let text = format!("My key is {key} and it does not work.");
-            let found: Vec<&str> = scanner.find(&modes, &text, "").into_iter().map(|found| &text[found.at]).collect();
+            let found: Vec<&str> =
+                scanner.find(&modes, &text, "").into_iter().map(|found| &text[found.range]).collect();
             assert_eq!(found, [key.as_str()]);
         }
     }
@@ -206,7 +207,8 @@ mod tests {
             ("commit ", false),
         ] {
             let text = format!("{before}{key}");
-            let found: Vec<&str> = scanner.find(&modes, &text, "").into_iter().map(|found| &text[found.at]).collect();
+            let found: Vec<&str> =
+                scanner.find(&modes, &text, "").into_iter().map(|found| &text[found.range]).collect();
             assert_eq!(found, if is_key { vec![key.as_str()] } else { vec![] }, "{text}");
         }
     }

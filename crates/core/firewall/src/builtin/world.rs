@@ -17,9 +17,9 @@ pub(super) const SSN: BuiltInRule = BuiltInRule {
     title: "US Social Security number",
     class: DataClass::Identity,
     pattern: r"[0-9]{3}-[0-9]{2}-[0-9]{4}",
-    longest: 11,
+    max_match_len: 11,
     check: is_ssn,
-    near: &[],
+    context_words: &[],
 };
 
 pub(super) const SSN_DIGITS: BuiltInRule = BuiltInRule {
@@ -27,9 +27,9 @@ pub(super) const SSN_DIGITS: BuiltInRule = BuiltInRule {
     title: "US Social Security number without dashes, when labeled",
     class: DataClass::Identity,
     pattern: r"[0-9]{9}|[0-9]{3} [0-9]{2} [0-9]{4}",
-    longest: 11,
+    max_match_len: 11,
     check: is_ssn,
-    near: &["ssn", "ssns", "ss#", "my social", "social security", "social_security", "socialsecuritynumber"],
+    context_words: &["ssn", "ssns", "ss#", "my social", "social security", "social_security", "socialsecuritynumber"],
 };
 
 /// The rule for Australian tax file numbers, whose weighted sum is a multiple of 11. Source:
@@ -39,9 +39,9 @@ pub(super) const AU_TFN: BuiltInRule = BuiltInRule {
     title: "Australian tax file number, when labeled",
     class: DataClass::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{3}",
-    longest: 11,
+    max_match_len: 11,
     check: |text| weighted_sum(text, &[1, 4, 3, 7, 5, 8, 6, 9, 10]).is_multiple_of(11) && !is_repeated_digit(text),
-    near: &["tfn", "tfns", "tax file", "tax_file", "taxfilenumber"],
+    context_words: &["tfn", "tfns", "tax file", "tax_file", "taxfilenumber"],
 };
 
 /// The rule for Brazilian tax IDs, which have two check digits. One in a hundred random 11-digit numbers passes.
@@ -51,14 +51,14 @@ pub(super) const BR_CPF: BuiltInRule = BuiltInRule {
     title: "Brazilian tax ID (CPF)",
     class: DataClass::Identity,
     pattern: r"[0-9]{3}\.[0-9]{3}\.[0-9]{3}-[0-9]{2}|[0-9]{11}",
-    longest: 14,
+    max_match_len: 14,
     check: |text| {
         let check = |weights: &[u32]| weighted_sum(text, weights) * 10 % 11 % 10;
         let is_right = check(&[10, 9, 8, 7, 6, 5, 4, 3, 2]) == parse_digits(text, 9, 1) as u32
             && check(&[11, 10, 9, 8, 7, 6, 5, 4, 3, 2]) == parse_digits(text, 10, 1) as u32;
         is_right && !is_repeated_digit(text)
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Canadian Social Insurance Numbers, which use the Luhn algorithm and never start with 0 or 8. Source:
@@ -68,9 +68,9 @@ pub(super) const CA_SIN: BuiltInRule = BuiltInRule {
     title: "Canadian Social Insurance Number, when labeled",
     class: DataClass::Identity,
     pattern: r"[1-79][0-9]{2}[ -]?[0-9]{3}[ -]?[0-9]{3}",
-    longest: 11,
+    max_match_len: 11,
     check: |text| luhn(text) && !is_repeated_digit(text),
-    near: &["sin", "sins", "sinnumber", "social insurance", "social_insurance", "assurance sociale"],
+    context_words: &["sin", "sins", "sinnumber", "social insurance", "social_insurance", "assurance sociale"],
 };
 
 /// The rule for Chinese resident IDs. Source: GB 11643-1999, as described by barkure.xlog.app/MOD-112.
@@ -79,13 +79,13 @@ pub(super) const CN_RESIDENT_ID: BuiltInRule = BuiltInRule {
     title: "Chinese resident ID",
     class: DataClass::Identity,
     pattern: r"[1-9][0-9]{5}(18|19|20)[0-9]{9}[0-9Xx]",
-    longest: 18,
+    max_match_len: 18,
     check: |text| {
         let last = if text.ends_with(['X', 'x']) { 10 } else { parse_digits(text, 17, 1) as u32 };
         let sum = weighted_sum(text, &[7, 9, 10, 5, 8, 4, 2, 1, 6, 3, 7, 9, 10, 5, 8, 4, 2]);
         (sum + last) % 11 == 1 && is_valid_date(parse_digits(text, 10, 2), parse_digits(text, 12, 2))
     },
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Indian Aadhaar numbers, which use the Verhoeff algorithm. Parts of card numbers have the same format.
@@ -96,9 +96,9 @@ pub(super) const IN_AADHAAR: BuiltInRule = BuiltInRule {
     title: "Indian national ID (Aadhaar), when labeled",
     class: DataClass::Identity,
     pattern: r"[2-9][0-9]{3}[ -]?[0-9]{4}[ -]?[0-9]{4}",
-    longest: 14,
+    max_match_len: 14,
     check: |text| verhoeff(text) && !is_repeated_digit(text),
-    near: &["aadhaar", "aadhar", "adhaar", "adhar", "aadhaarnumber", "uidai", "आधार"],
+    context_words: &["aadhaar", "aadhar", "adhaar", "adhar", "aadhaarnumber", "uidai", "आधार"],
 };
 
 /// The rule for Korean resident registration numbers, which start with a date of birth and a digit for sex and century.
@@ -109,9 +109,9 @@ pub(super) const KR_RRN: BuiltInRule = BuiltInRule {
     title: "Korean resident registration number",
     class: DataClass::Identity,
     pattern: r"[0-9]{6}-[1-8][0-9]{6}",
-    longest: 14,
+    max_match_len: 14,
     check: |text| is_valid_date(parse_digits(text, 2, 2), parse_digits(text, 4, 2)),
-    near: &[],
+    context_words: &[],
 };
 
 /// The rule for Singapore national IDs.
@@ -123,7 +123,7 @@ pub(super) const SG_NRIC: BuiltInRule = BuiltInRule {
     title: "Singapore national ID (NRIC, FIN)",
     class: DataClass::Identity,
     pattern: r"[STFGM][0-9]{7}[A-Z]",
-    longest: 9,
+    max_match_len: 9,
     check: |text| {
         let sum = weighted_sum(text, &[2, 7, 6, 5, 4, 3, 2]) as usize;
         let last = text.bytes().last().unwrap_or_default();
@@ -135,7 +135,7 @@ pub(super) const SG_NRIC: BuiltInRule = BuiltInRule {
             _ => b"KLJNPQRTUWX".contains(&last),
         }
     },
-    near: &[],
+    context_words: &[],
 };
 
 #[cfg(test)]

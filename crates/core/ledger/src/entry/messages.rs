@@ -79,11 +79,11 @@ pub struct SliceRecall {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeMessage {
     /// The sender's lease.
-    pub who: LeaseId,
+    pub lease_id: LeaseId,
     /// The sequence number of this message.
     pub number: u64,
     /// The time at which the message was sent, on the node's clock. The reply echoes this value.
-    pub sent: BootTime,
+    pub sent_at: BootTime,
     /// The current quota windows according to the node's wall clock.
     pub windows: Windows,
     /// The node's usage report.
@@ -93,9 +93,9 @@ pub struct NodeMessage {
     /// The node's requests for more units in its pool slices.
     pub lease_requests: Vec<LeaseRequest>,
     /// The node's requests for slices of callers' limits.
-    pub slices: Vec<CallerSliceRequest>,
+    pub slice_requests: Vec<CallerSliceRequest>,
     /// The number of the latest recall that the node has handled.
-    pub recalled: u64,
+    pub last_recall: u64,
     /// Whether nothing is waiting for the reply, so that the leader can batch this message with others in one entry.
     pub deferrable: bool,
 }
@@ -110,9 +110,9 @@ pub struct Reply {
     /// The ledger time of the reply.
     pub stamp: Stamp,
     /// The recipient's lease.
-    pub who: LeaseId,
+    pub lease_id: LeaseId,
     /// The number and send time of the contact that this message replies to, or `None` if the message is unsolicited.
-    pub answers_to: Option<(u64, BootTime)>,
+    pub in_reply_to: Option<(u64, BootTime)>,
     /// The state of the node's pools.
     pub pools: Vec<PoolReply>,
     /// The leader's decisions, each with the sequence number that it applies to.
@@ -144,7 +144,7 @@ pub struct Backlog {
     /// The remaining duration of the provider's backoff.
     ///
     /// Units: microseconds.
-    pub rest_us: u64,
+    pub backoff_us: u64,
 }
 
 /// The leader's decision on a request.
@@ -162,7 +162,7 @@ pub enum LeaderDecision {
         aged: bool,
     },
     /// A tenant's limit rejected the request.
-    Refused {
+    Rejected {
         /// The tenant that owns the limit.
         scope: Scope,
         /// The limit that rejected the request.

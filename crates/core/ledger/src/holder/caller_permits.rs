@@ -15,7 +15,7 @@ pub(super) struct PermitSlices(BTreeMap<u64, PermitSlice>);
 #[derive(Debug)]
 struct PermitSlice {
     permits: u64,
-    unacked: AckState,
+    ack_state: AckState,
 }
 
 impl PermitSlices {
@@ -25,7 +25,7 @@ impl PermitSlices {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
         let released = slice.permits.min(max_permits);
         slice.permits -= released;
-        slice.unacked.touch();
+        slice.ack_state.touch();
         if slice.permits == 0 {
             self.0.remove(&seq);
             ended.push(ReservationEnd { seq, used: None, requests: 0 });
@@ -38,7 +38,7 @@ impl PermitSlices {
         let reported = self
             .0
             .iter_mut()
-            .filter_map(move |(&seq, slice)| slice.unacked.report_in(number).then_some((seq, slice.permits)));
+            .filter_map(move |(&seq, slice)| slice.ack_state.report_in(number).then_some((seq, slice.permits)));
         reported.map(|(seq, permits)| {
             let amounts = CallerAmounts { permits, ..CallerAmounts::default() };
             SliceReduction { seq, amounts, overrun: 0 }
@@ -46,7 +46,7 @@ impl PermitSlices {
     }
 
     pub(super) fn acknowledge(&mut self, number: u64) {
-        self.0.values_mut().for_each(|slice| slice.unacked.acknowledge(number));
+        self.0.values_mut().for_each(|slice| slice.ack_state.acknowledge(number));
     }
 
     pub(super) fn contains(&self, seq: u64) -> bool {
@@ -95,7 +95,7 @@ impl CallerPermits {
     }
 
     pub(super) fn accept(&mut self, slices: &mut PermitSlices, seq: u64, permits: u64) {
-        slices.0.insert(seq, PermitSlice { permits, unacked: AckState::default() });
+        slices.0.insert(seq, PermitSlice { permits, ack_state: AckState::default() });
         self.usable.push(seq);
         self.held += permits;
         self.next = None;

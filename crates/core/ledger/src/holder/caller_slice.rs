@@ -15,7 +15,7 @@ const LIFETIME_US: u64 = 1_000_000;
 pub(super) struct LimitedKinds {
     token_quota: bool,
     token_rate: bool,
-    money: bool,
+    budget: bool,
     request_rate: bool,
     pub(super) permits: bool,
 }
@@ -26,7 +26,7 @@ impl LimitedKinds {
         Self {
             token_quota: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.unit() == QuotaUnit::Tokens)),
             token_rate: any(|limits| limits.tokens.is_some()),
-            money: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.is_budget())),
+            budget: any(|limits| limits.quotas.iter().any(|(kind, _)| kind.is_budget())),
             request_rate: any(|limits| limits.requests.is_some()),
             permits: any(|limits| limits.concurrent.is_some()),
         }
@@ -38,12 +38,12 @@ impl LimitedKinds {
 pub(super) struct Slice {
     /// The limits of the caller that the slice belongs to.
     pub(super) tenants: Tenants,
-    since: BootTime,
+    granted_at: BootTime,
     pub(super) amounts: CallerAmounts,
     /// A quarter of the slice. The slice is running low when less than this remains.
-    quarter: CallerAmounts,
+    low_threshold: CallerAmounts,
     /// The maximum usage of the running requests.
-    held: Spend,
+    reserved: Spend,
     /// The actual usage of the completed requests.
     used: Spend,
     /// The used tokens that exceeded the slice. The ledger charges them separately.
@@ -52,33 +52,33 @@ pub(super) struct Slice {
     requests: u64,
     running: u64,
     /// The caller's remaining quotas outside this slice.
-    pub(super) left: RemainingQuota,
+    pub(super) quota_outside_slice: RemainingQuota,
     /// The usage and overrun as last reported to the ledger. Set once the slice stops admitting requests.
     retired: Option<(CallerAmounts, u64)>,
-    unacked: AckState,
+    ack_state: AckState,
 }
 
 impl Slice {
     pub(super) fn new(now: BootTime, tenants: Tenants, amounts: CallerAmounts, left: RemainingQuota) -> Self {
         Self {
             tenants,
-            since: now,
+            granted_at: now,
             amounts,
-            quarter: amounts.divide(4),
-            held: Spend::default(),
+            low_threshold: amounts.divide(4),
+            reserved: Spend::default(),
             used: Spend::default(),
             overrun: 0,
             requests: 0,
             running: 0,
-            left,
+            quota_outside_slice: left,
             retired: None,
-            unacked: AckState::default(),
+            ack_state: AckState::default(),
         }
     }
 
     /// Returns the usage of the completed requests plus the maximum usage of the running requests.
     pub(super) fn committed_usage(&self) -> CallerAmounts {
-        let spend = self.held.saturating_add(self.used);
+        let spend = self.reserved.saturating_add(self.used);
         if self.amounts.is_tokens_only() {
             return CallerAmounts::tokens(spend.quota_tokens());
         }
@@ -96,18 +96,18 @@ impl Slice {
         let capacity = amounts.spend;
         (!limited.token_quota || spend.quota_tokens() <= capacity.quota_tokens())
             && (!limited.token_rate || spend.tokens <= capacity.tokens)
-            && (!limited.money || spend.cost_nano_usd <= capacity.cost_nano_usd)
+            && (!limited.budget || spend.cost_nano_usd <= capacity.cost_nano_usd)
             && (!limited.request_rate || taken.requests <= amounts.requests)
     }
 
     /// Returns whether less than a quarter of the slice remains.
     pub(super) fn is_low(&self, limited: LimitedKinds) -> bool {
-        !self.covers(self.quarter, limited)
+        !self.covers(self.low_threshold, limited)
     }
 
     /// Returns whether the slice is old enough to be replaced.
     pub(super) fn is_old(&self, now: BootTime) -> bool {
-        now.0 >= self.since.0 + LIFETIME_US
+        now.0 >= self.granted_at.0 + LIFETIME_US
     }
 
     /// Returns whether the slice is old or nearly exhausted.
@@ -121,20 +121,20 @@ impl Slice {
         let capacity = self.amounts.spend;
         let tokens = capacity.quota_tokens().saturating_sub(taken.quota_tokens());
         let cost = capacity.cost_nano_usd.saturating_sub(taken.cost_nano_usd);
-        let quota = self.left.quota.map(|left| left.saturating_add(tokens));
-        let budget = self.left.budget.map(|left| left.saturating_add(cost));
-        RemainingQuota { quota, budget, ..self.left }
+        let quota = self.quota_outside_slice.tokens.map(|left| left.saturating_add(tokens));
+        let budget = self.quota_outside_slice.budget.map(|left| left.saturating_add(cost));
+        RemainingQuota { tokens: quota, budget, ..self.quota_outside_slice }
     }
 
     pub(super) fn admit(&mut self, spend: Spend) {
-        self.held = self.held.saturating_add(spend);
+        self.reserved = self.reserved.saturating_add(spend);
         self.requests += 1;
         self.running += 1;
     }
 
     pub(super) fn finish(&mut self, max_usage: Spend, used: Option<Spend>) {
         self.running = self.running.saturating_sub(1);
-        self.held = self.held.saturating_sub(max_usage);
+        self.reserved = self.reserved.saturating_sub(max_usage);
         let Some(used) = used else {
             self.requests = self.requests.saturating_sub(1);
             return;
@@ -153,7 +153,7 @@ impl Slice {
         self.retired = Some((self.amounts, 0));
         if !self.amounts.is_tokens_only() {
             // Rate units stay leased until the ledger receives the report.
-            self.unacked.touch();
+            self.ack_state.touch();
         }
     }
 
@@ -163,13 +163,13 @@ impl Slice {
         let overrun = self.overrun;
         if self.retired? != (amounts, overrun) {
             self.retired = Some((amounts, overrun));
-            self.unacked.touch();
+            self.ack_state.touch();
         }
-        self.unacked.report_in(number).then_some(SliceReduction { seq, amounts, overrun })
+        self.ack_state.report_in(number).then_some(SliceReduction { seq, amounts, overrun })
     }
 
     pub(super) fn acknowledge(&mut self, number: u64) {
-        self.unacked.acknowledge(number);
+        self.ack_state.acknowledge(number);
     }
 
     /// Returns the slice's final usage once it is retired and its last request has completed.

@@ -47,7 +47,7 @@ pub(super) struct CallerSlices {
     /// The active callers, keyed by their limits. A caller whose limits change is treated as a new caller.
     callers: BTreeMap<Tenants, Caller>,
     /// The arrival time for each caller that has sent only a single request.
-    single: BTreeMap<Tenants, BootTime>,
+    single_arrivals: BTreeMap<Tenants, BootTime>,
     /// The slices by reservation number. A slice is kept while any of its requests is running.
     held: BTreeMap<u64, Slice>,
     /// The held slices that no longer admit requests. Building a message needs to visit only these slices.
@@ -56,9 +56,9 @@ pub(super) struct CallerSlices {
     requested: BTreeMap<u64, RequestedSlice>,
     ended: Vec<ReservationEnd>,
     /// The number of the newest recall that the node has processed.
-    recalled: u64,
+    last_recall: u64,
     /// Whether slices can cover all types of limits instead of only token quotas.
-    of_all_kinds: bool,
+    all_kinds_enabled: bool,
 }
 
 #[derive(Debug, Default)]
@@ -68,11 +68,11 @@ struct Caller {
     /// The number of requests since the current slice started, or since the interval started if there is no slice.
     requests: u64,
     /// The arrival time of the last request.
-    last: BootTime,
+    last_arrival: BootTime,
     /// A decaying sum of the recent requests' reservations, which gives the ratio of cost, tokens and requests.
-    mix: CallerAmounts,
+    usage_mix: CallerAmounts,
     /// The remaining tokens and budget in the caller's smallest quotas, as last reported by the ledger.
-    left: Spend,
+    quota_left: Spend,
     /// The slice from which requests are admitted.
     current: Option<u64>,
     /// The slice that has been requested to replace the current slice.
@@ -86,7 +86,7 @@ struct RequestedSlice {
     tenants: Tenants,
     amounts: CallerAmounts,
     /// The number of the first message that requested the slice.
-    named: Option<u64>,
+    first_sent_in: Option<u64>,
 }
 
 impl Caller {
@@ -96,13 +96,13 @@ impl Caller {
 
     /// Returns the caller's expected usage over a slice's duration: the usual number of requests at their average size.
     fn expected_usage(&self) -> CallerAmounts {
-        self.mix.scale_to_requests(self.demand.target_size().requests)
+        self.usage_mix.scale_to_requests(self.demand.target_size().requests)
     }
 
     /// Resets the request count and decays the mix, at the start of a slice or of an interval without a slice.
     fn start_interval(&mut self) {
         self.requests = 0;
-        self.mix = self.mix.scale_to_requests((self.mix.requests / 2).max(1));
+        self.usage_mix = self.usage_mix.scale_to_requests((self.usage_mix.requests / 2).max(1));
     }
 
     /// Returns the size of the caller's next slice, or `None` if a slice is not worthwhile.
@@ -111,15 +111,16 @@ impl Caller {
             return None;
         }
         if !all_kinds_enabled {
-            let tokens = self.demand.target_size().tokens.saturating_mul(2).min(self.left.tokens / QUOTA_DIVISOR);
+            let tokens = self.demand.target_size().tokens.saturating_mul(2).min(self.quota_left.tokens / QUOTA_DIVISOR);
             let is_worthwhile = tokens >= self.demand.largest_request().saturating_mul(REQUESTS_MIN);
             return is_worthwhile.then(|| CallerAmounts::tokens(tokens));
         }
         let wanted = self.expected_usage();
         let amounts = wanted.saturating_add(wanted);
-        let amounts = amounts.scale_to_fit(|amounts| amounts.spend.quota_tokens(), self.left.tokens / QUOTA_DIVISOR);
         let amounts =
-            amounts.scale_to_fit(|amounts| amounts.spend.cost_nano_usd, self.left.cost_nano_usd / QUOTA_DIVISOR);
+            amounts.scale_to_fit(|amounts| amounts.spend.quota_tokens(), self.quota_left.tokens / QUOTA_DIVISOR);
+        let amounts =
+            amounts.scale_to_fit(|amounts| amounts.spend.cost_nano_usd, self.quota_left.cost_nano_usd / QUOTA_DIVISOR);
         (amounts.requests >= REQUESTS_MIN).then_some(amounts)
     }
 
@@ -158,7 +159,7 @@ impl SliceRequests<'_> {
     fn add(&mut self, tenants: &Tenants, amounts: CallerAmounts) -> u64 {
         let seq = *self.next_seq;
         *self.next_seq += 1;
-        self.slices.insert(seq, RequestedSlice { tenants: tenants.clone(), amounts, named: None });
+        self.slices.insert(seq, RequestedSlice { tenants: tenants.clone(), amounts, first_sent_in: None });
         seq
     }
 }
@@ -166,12 +167,13 @@ impl SliceRequests<'_> {
 impl CallerSlices {
     /// Enables slices of all types of limits.
     pub(super) fn enable_all_kinds(&mut self) {
-        self.of_all_kinds = true;
+        self.all_kinds_enabled = true;
     }
 
     /// Returns whether the node can hold slices of these limits.
     pub(super) fn can_hold(&self, tenants: &[TenantLimits]) -> bool {
-        let may_hold = if self.of_all_kinds { TenantLimits::is_lendable } else { TenantLimits::has_only_token_quotas };
+        let may_hold =
+            if self.all_kinds_enabled { TenantLimits::is_lendable } else { TenantLimits::has_only_token_quotas };
         tenants.iter().all(may_hold)
     }
 
@@ -187,22 +189,23 @@ impl CallerSlices {
         urgent: &mut bool,
     ) -> Option<(u64, RemainingQuota)> {
         let tenants = &request.tenants;
-        let all_kinds_enabled = self.of_all_kinds;
+        let all_kinds_enabled = self.all_kinds_enabled;
         let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| {
-            let is_second = self.single.remove(tenants).is_some_and(|first| is_recent(first, now));
+            let is_second = self.single_arrivals.remove(tenants).is_some_and(|first| is_recent(first, now));
             Caller { requests: u64::from(is_second), ..Caller::new(tenants) }
         });
-        caller.last = now;
+        caller.last_arrival = now;
         let wanted = CallerAmounts::request(request.spend);
         let cost = Amounts::new([request.spend.quota_tokens(), 1, 0, 0], 1);
         caller.requests += 1;
-        caller.mix = caller.mix.saturating_add(wanted);
+        caller.usage_mix = caller.usage_mix.saturating_add(wanted);
         caller.demand.spend(cost, caller.permits.in_use() + 1);
 
         // A slice counts toward the day on which it was granted, so yesterday's slice cannot admit requests today.
         let limited = caller.limited;
-        let covers = |slice: &Slice| slice.covers(wanted, limited) && slice.left.counted.windows == windows;
+        let covers =
+            |slice: &Slice| slice.covers(wanted, limited) && slice.quota_outside_slice.counted.windows == windows;
         let covering =
             caller.current.and_then(|seq| Some((seq, self.held.get_mut(&seq).filter(|slice| covers(slice))?)));
         let lacks_permit = limited.permits && caller.permits.free() == 0;
@@ -236,17 +239,17 @@ impl CallerSlices {
 
     /// Updates a caller's remaining quotas from a hold, and returns them including the unused part of the local slice.
     pub(super) fn update_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
-        let Hold { quota_left, budget_left, session_left, counted, .. } = *hold;
-        let left = RemainingQuota { quota: quota_left, budget: budget_left, session: session_left, counted };
+        let Hold { quota_left, budget_left, session_left, counted_quotas: counted, .. } = *hold;
+        let left = RemainingQuota { tokens: quota_left, budget: budget_left, session: session_left, counted };
         let Some(caller) = self.callers.get_mut(tenants) else { return left };
         let cost_nano_usd = budget_left.unwrap_or(u64::MAX);
-        caller.left = Spend { cost_nano_usd, ..Spend::tokens(quota_left.unwrap_or(u64::MAX)) };
+        caller.quota_left = Spend { cost_nano_usd, ..Spend::tokens(quota_left.unwrap_or(u64::MAX)) };
         let Some(slice) = caller.current.and_then(|seq| self.held.get_mut(&seq)) else {
             let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
-            caller.request_next(tenants, self.of_all_kinds, requested);
+            caller.request_next(tenants, self.all_kinds_enabled, requested);
             return left;
         };
-        slice.left = left;
+        slice.quota_outside_slice = left;
         slice.remaining_quota()
     }
 
@@ -272,15 +275,15 @@ impl CallerSlices {
         let held = &self.held;
         let permits = &mut self.permits;
         let ended = &mut self.ended;
-        let all_kinds_enabled = self.of_all_kinds;
+        let all_kinds_enabled = self.all_kinds_enabled;
         let requested = &mut SliceRequests { slices: &mut self.requested, next_seq };
-        self.single.retain(|_, first| is_recent(*first, now));
+        self.single_arrivals.retain(|_, first| is_recent(*first, now));
         self.callers.retain(|tenants, caller| {
             let current = caller.current.and_then(|seq| held.get(&seq));
             let is_idle = current.is_none() && caller.next.is_none() && caller.requests < HOT_REQUESTS;
             if is_idle && caller.permits.is_empty() {
-                if is_recent(caller.last, now) {
-                    self.single.insert(tenants.clone(), caller.last);
+                if is_recent(caller.last_arrival, now) {
+                    self.single_arrivals.insert(tenants.clone(), caller.last_arrival);
                 }
                 return false;
             }
@@ -319,9 +322,10 @@ impl CallerSlices {
     /// An undecided request is repeated with the same sequence number, unless this message only overtakes the message
     /// that first carried the request.
     pub(super) fn requests(&mut self, number: u64, is_overtaking: bool) -> Vec<CallerSliceRequest> {
-        let due = self.requested.iter_mut().filter(|(_, requested)| !is_overtaking || requested.named.is_none());
+        let due =
+            self.requested.iter_mut().filter(|(_, requested)| !is_overtaking || requested.first_sent_in.is_none());
         let requests = due.take(SLICES_MAX).map(|(&seq, requested)| {
-            requested.named.get_or_insert(number);
+            requested.first_sent_in.get_or_insert(number);
             CallerSliceRequest { seq, amounts: requested.amounts, tenants: requested.tenants.clone() }
         });
         requests.collect()
@@ -365,7 +369,8 @@ impl CallerSlices {
     /// The leader denied these requests because too little capacity remains. The caller's current slice stays in use
     /// until it is exhausted or old, and then the leader decides each request.
     pub(super) fn drop_denied(&mut self, now: BootTime, number: u64) {
-        let is_denied = |slice: &RequestedSlice| slice.named.is_some_and(|first_sent_in| first_sent_in <= number);
+        let is_denied =
+            |slice: &RequestedSlice| slice.first_sent_in.is_some_and(|first_sent_in| first_sent_in <= number);
         let denied = self.requested.extract_if(.., |_, slice| is_denied(slice));
         let denied: Vec<(u64, Tenants)> = denied.map(|(seq, slice)| (seq, slice.tenants)).collect();
         for (seq, tenants) in denied {
@@ -382,7 +387,7 @@ impl CallerSlices {
                 |seq: &mut u64| held.get(seq).is_none_or(|slice| slice.needs_replacement(now, caller.limited));
             if let Some(seq) = caller.current.take_if(is_over) {
                 // Assume that too little remains until the grant for an individual request shows otherwise.
-                caller.left = Spend::default();
+                caller.quota_left = Spend::default();
                 self.retire(seq);
             }
         }
@@ -390,10 +395,10 @@ impl CallerSlices {
 
     /// Returns the unused capacity of the recalled limits to the ledger. The result is `true` if the recall is new.
     pub(super) fn apply_recall(&mut self, recall: &SliceRecall) -> bool {
-        if recall.number <= self.recalled {
+        if recall.number <= self.last_recall {
             return false;
         }
-        self.recalled = recall.number;
+        self.last_recall = recall.number;
         let is_recalled = |tenants: &Tenants| tenants.iter().any(|limits| recall.scopes.contains(&limits.scope));
         let recalled: Vec<Tenants> = self.callers.keys().filter(|tenants| is_recalled(tenants)).cloned().collect();
         recalled.iter().for_each(|tenants| self.release(tenants));
@@ -414,7 +419,7 @@ impl CallerSlices {
     }
 
     pub(super) fn last_recall(&self) -> u64 {
-        self.recalled
+        self.last_recall
     }
 
     /// Returns the maximum usage of the retired slices, to be reported in message `number`.
@@ -462,7 +467,7 @@ impl CallerSlices {
     fn release(&mut self, tenants: &Tenants) {
         let Some(caller) = self.callers.get_mut(tenants) else { return };
         // Assume that too little remains until the grant for an individual request shows otherwise.
-        caller.left = Spend::default();
+        caller.quota_left = Spend::default();
         caller.permits.retire(&mut self.permits, &mut self.ended);
         let requested = [caller.next.take(), caller.permits.next.take()];
         let current = caller.current.take();
@@ -534,6 +539,6 @@ mod tests {
         slices.tick(BootTime(400_000), 200_000, &mut next_seq);
         slices.tick(BootTime(600_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 0);
-        assert_eq!(slices.single.len(), 0);
+        assert_eq!(slices.single_arrivals.len(), 0);
     }
 }

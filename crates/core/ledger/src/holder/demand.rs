@@ -18,15 +18,15 @@ const SAMPLES: usize = 16;
 pub(super) struct Demand {
     /// A ring buffer of the usage in recent intervals.
     samples: [Sample; SAMPLES],
-    next: usize,
-    known: usize,
-    now: Sample,
+    next_index: usize,
+    sample_count: usize,
+    current: Sample,
     /// The slice size that the recent load requires.
-    load: Amounts,
+    size_for_load: Amounts,
     /// The slice size that recent misses require, which decays over time.
-    missed: Amounts,
+    size_for_misses: Amounts,
     /// The target size of the slice.
-    slice: Amounts,
+    target_size: Amounts,
     /// The tokens of the largest recent request, for each rate limit type.
     largest: Amounts,
 }
@@ -43,19 +43,19 @@ struct Sample {
 impl Demand {
     /// Returns the target size of the slice. The permit count includes the permits in use.
     pub(super) fn target_size(&self) -> Amounts {
-        self.slice
+        self.target_size
     }
 
     /// Returns the tokens of the largest recent request.
     pub(super) fn largest_request(&self) -> u64 {
-        self.largest.tokens.max(self.now.largest.tokens)
+        self.largest.tokens.max(self.current.largest.tokens)
     }
 
     /// Records an admitted request. `in_use` is the number of requests that are now running.
     pub(super) fn spend(&mut self, cost: Amounts, in_use: u64) {
-        let permits = self.now.used.permits.max(in_use);
-        self.now.used = Amounts { permits, ..self.now.used.zip_with(cost, u64::saturating_add) };
-        self.now.largest = max_amounts(self.now.largest, Amounts { requests: 0, permits: 0, ..cost });
+        let permits = self.current.used.permits.max(in_use);
+        self.current.used = Amounts { permits, ..self.current.used.zip_with(cost, u64::saturating_add) };
+        self.current.largest = max_amounts(self.current.largest, Amounts { requests: 0, permits: 0, ..cost });
     }
 
     /// Records that requests with a combined `cost` did not fit in the slice.
@@ -63,34 +63,34 @@ impl Demand {
     /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
     /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
     pub(super) fn record_miss(&mut self, cost: Amounts, lacked: Amounts, max_size: Amounts) {
-        let load = max_amounts(self.load, self.now.used);
+        let load = max_amounts(self.size_for_load, self.current.used);
         let grown = load.zip_with(cost, |load, cost| load.saturating_mul(2).max(cost.saturating_mul(4)));
         let missed =
             grown.zip_with(max_size, u64::min).zip_with(lacked, |grown, lacked| if lacked == 0 { 0 } else { grown });
-        self.missed = max_amounts(self.missed, missed);
-        self.slice = max_amounts(self.slice, self.missed);
+        self.size_for_misses = max_amounts(self.size_for_misses, missed);
+        self.target_size = max_amounts(self.target_size, self.size_for_misses);
     }
 
     /// Raises the target of a slice that is running low to twice the usage in this interval, which matters for a load
     /// that has just started. Returns whether the target grew.
     pub(super) fn grow(&mut self, max_size: Amounts) -> bool {
-        let missed = self.now.used.zip_with(max_size, |used, max_size| used.saturating_mul(2).min(max_size));
-        self.missed = max_amounts(self.missed, missed);
-        let slice = max_amounts(self.slice, missed);
-        std::mem::replace(&mut self.slice, slice) != slice
+        let missed = self.current.used.zip_with(max_size, |used, max_size| used.saturating_mul(2).min(max_size));
+        self.size_for_misses = max_amounts(self.size_for_misses, missed);
+        let slice = max_amounts(self.target_size, missed);
+        std::mem::replace(&mut self.target_size, slice) != slice
     }
 
     /// Resets the history after `idle_intervals` intervals without usage.
     pub(super) fn reset(&mut self, idle_intervals: usize) {
-        *self = Self { known: idle_intervals, ..Self::default() };
+        *self = Self { sample_count: idle_intervals, ..Self::default() };
     }
 
     /// Returns whether the history contains no usage, in which case it can be reset.
     pub(super) fn is_idle(&self) -> bool {
         let is_unused = |sample: &Sample| sample.used == Amounts::default() && sample.largest == Amounts::default();
-        self.slice == Amounts::default()
-            && self.missed == Amounts::default()
-            && is_unused(&self.now)
+        self.target_size == Amounts::default()
+            && self.size_for_misses == Amounts::default()
+            && is_unused(&self.current)
             && self.samples().all(is_unused)
     }
 
@@ -99,37 +99,37 @@ impl Demand {
         let intervals = intervals_in(elapsed_us);
         if intervals > SAMPLES {
             // After a long gap, the history does not predict the new load.
-            self.known = 0;
+            self.sample_count = 0;
         } else {
             (1..intervals).for_each(|_| self.push(Sample::default()));
         }
-        let is_idle = self.now.used == Amounts::default();
-        self.push(self.now);
-        self.now = Sample { used: Amounts { permits: in_use, ..Amounts::default() }, largest: Amounts::default() };
-        self.missed = self.missed.map(|units| units - units.div_ceil(if is_idle { 2 } else { 8 }));
+        let is_idle = self.current.used == Amounts::default();
+        self.push(self.current);
+        self.current = Sample { used: Amounts { permits: in_use, ..Amounts::default() }, largest: Amounts::default() };
+        self.size_for_misses = self.size_for_misses.map(|units| units - units.div_ceil(if is_idle { 2 } else { 8 }));
         let peak_permits = self.samples().map(|sample| sample.used.permits).max().unwrap_or(0);
         self.largest = self.samples().map(|sample| sample.largest).fold(Amounts::default(), max_amounts);
         let rate_units = std::array::from_fn(|kind| self.units_per_slice(kind));
-        self.load = max_amounts(
+        self.size_for_load = max_amounts(
             Amounts::new(rate_units, if peak_permits == 0 { 0 } else { peak_permits + 2 * peak_permits.isqrt() + 1 }),
             self.largest,
         );
-        self.slice = max_amounts(self.load, self.missed);
+        self.target_size = max_amounts(self.size_for_load, self.size_for_misses);
     }
 
     fn push(&mut self, sample: Sample) {
-        self.samples[self.next] = sample;
-        self.next = (self.next + 1) % SAMPLES;
-        self.known = (self.known + 1).min(SAMPLES);
+        self.samples[self.next_index] = sample;
+        self.next_index = (self.next_index + 1) % SAMPLES;
+        self.sample_count = (self.sample_count + 1).min(SAMPLES);
     }
 
     fn samples(&self) -> impl Iterator<Item = &Sample> {
-        (1..=self.known).map(|age| &self.samples[(self.next + SAMPLES - age) % SAMPLES])
+        (1..=self.sample_count).map(|age| &self.samples[(self.next_index + SAMPLES - age) % SAMPLES])
     }
 
     /// Returns the units of a rate limit that last for a slice's duration: the mean usage plus two standard deviations.
     fn units_per_slice(&self, kind: usize) -> u64 {
-        let sample_count = self.known.max(1) as u128;
+        let sample_count = self.sample_count.max(1) as u128;
         let units = |sample: &Sample| u128::from(sample.used.rates()[kind]);
         let (sum, squares) = self.samples().map(units).fold((0u128, 0u128), |sums, used| {
             (sums.0.saturating_add(used), sums.1.saturating_add(used.saturating_mul(used)))
@@ -215,7 +215,12 @@ mod tests {
                 demand.tick(RENEW_US, 0);
                 demand.target_size()
             };
-            let same = Demand { samples: ticked.samples, next: ticked.next, known: ticked.known, ..Demand::default() };
+            let same = Demand {
+                samples: ticked.samples,
+                next_index: ticked.next_index,
+                sample_count: ticked.sample_count,
+                ..Demand::default()
+            };
             assert_eq!(after(left_alone), after(same));
         }
     }

@@ -29,9 +29,9 @@ pub struct Estimate {
 pub(super) struct KnownBacklog {
     pub(super) backlog: Backlog,
     /// The time at which the reply arrived. The buckets have been refilling since then.
-    pub(super) at: BootTime,
+    pub(super) received_at: BootTime,
     /// The number of this node's newest message that the leader had replied to at that time.
-    pub(super) answered: u64,
+    pub(super) last_acked_message: u64,
 }
 
 impl LeaseHolder {
@@ -43,10 +43,11 @@ impl LeaseHolder {
         let Some(local_pool) = self.pools.get(request.pool) else {
             return Estimate { wait_us: 0, dimension: Dimension::Requests };
         };
-        let nothing = KnownBacklog { at: now, ..KnownBacklog::default() };
-        let KnownBacklog { backlog, at, answered } = self.backlogs.get(&request.pool).unwrap_or(&nothing);
+        let nothing = KnownBacklog { received_at: now, ..KnownBacklog::default() };
+        let KnownBacklog { backlog, received_at: at, last_acked_message: answered } =
+            self.backlogs.get(&request.pool).unwrap_or(&nothing);
         // A request that is already in the leader's backlog must not be counted twice.
-        let first_sent_in = wait_id.and_then(|id| self.waiting.get(&id)?.first_named_in);
+        let first_sent_in = wait_id.and_then(|id| self.waiting.get(&id)?.first_sent_in);
         let counted = first_sent_in.is_some_and(|first_sent_in| first_sent_in <= *answered);
         let own_units = if counted { [0; 4] } else { local_pool.terms.required_levels(request.spend) };
         let ahead = |waits: &[u64]| waits.iter().take(usize::from(request.priority.0) + 1).sum::<u64>();
@@ -55,7 +56,7 @@ impl LeaseHolder {
             wait_us(limits[kind], ahead(&backlog.waiting[kind]), own_units[kind], backlog.levels[kind])
         });
         let [tokens, requests, ..] = waits;
-        let longest = waits.into_iter().max().unwrap_or(0).max(backlog.rest_us);
+        let longest = waits.into_iter().max().unwrap_or(0).max(backlog.backoff_us);
         // The backlog is as old as the last reply, and the buckets have refilled since then.
         let refill_us = longest.saturating_sub(now.0.saturating_sub(at.0));
         let permits_us = permit_wait_us(now, local_pool, request, wait_id.is_some(), ahead(&backlog.waiting[1]));
@@ -91,7 +92,7 @@ fn permit_wait_us(
     let known = local_pool.queue.wait_us(now, priority, is_queued);
     let wait_us = known.unwrap_or_else(|| {
         let ahead = local_pool.queue.count_ahead(priority).max(waiting) + u64::from(!is_queued);
-        ahead.saturating_mul(local_pool.request_us.unwrap_or(DEFAULT_DURATION_US)) / permit_limit.max(1)
+        ahead.saturating_mul(local_pool.mean_request_us.unwrap_or(DEFAULT_DURATION_US)) / permit_limit.max(1)
     });
     Some(wait_us.min(ESTIMATE_US_MAX))
 }

@@ -13,7 +13,7 @@ pub struct HeldCapacity {
     /// The leased units of each rate limit that the node has not spent.
     pub unspent: ByRate<u64>,
     /// The units of each rate limit that the node has used from its own share.
-    pub of_share: ByRate<u64>,
+    pub used_from_share: ByRate<u64>,
 }
 
 impl HeldCapacity {
@@ -23,7 +23,7 @@ impl HeldCapacity {
         Self {
             in_use: self.in_use + other.in_use,
             unspent: sum(self.unspent, other.unspent),
-            of_share: sum(self.of_share, other.of_share),
+            used_from_share: sum(self.used_from_share, other.used_from_share),
         }
     }
 }
@@ -42,7 +42,7 @@ impl LeaseHolder {
             let (in_use, used_from_share) = share.usage(Stamp(discount_drift(now)));
             let of_pool = held.entry(id).or_default();
             of_pool.in_use += in_use;
-            of_pool.of_share = used_from_share;
+            of_pool.used_from_share = used_from_share;
         }
         held.retain(|_, held| *held != HeldCapacity::default());
         held

@@ -12,24 +12,24 @@ use std::collections::VecDeque;
 pub(super) struct AckState {
     dirty: bool,
     /// The number of the first message that included the value, or 0 if no message has included it.
-    first: u64,
+    first_sent_in: u64,
 }
 
 impl AckState {
     pub(super) fn touch(&mut self) {
-        *self = Self { dirty: true, first: 0 };
+        *self = Self { dirty: true, first_sent_in: 0 };
     }
 
     /// Records that message `number` is being built, and returns whether the message must include the value.
     pub(super) fn report_in(&mut self, number: u64) -> bool {
-        if self.dirty && self.first == 0 {
-            self.first = number;
+        if self.dirty && self.first_sent_in == 0 {
+            self.first_sent_in = number;
         }
         self.dirty
     }
 
     pub(super) fn acknowledge(&mut self, number: u64) {
-        if self.first != 0 && self.first <= number {
+        if self.first_sent_in != 0 && self.first_sent_in <= number {
             *self = Self::default();
         }
     }
@@ -65,12 +65,12 @@ impl Slice {
 struct Slot {
     open: u64,
     refund: Refund,
-    unacked: AckState,
+    ack_state: AckState,
 }
 
 impl Slot {
     fn is_done(&self) -> bool {
-        self.open == 0 && self.unacked.is_acked()
+        self.open == 0 && self.ack_state.is_acked()
     }
 }
 
@@ -90,12 +90,12 @@ pub(super) struct LocalPool {
     /// The requests that are waiting on this node.
     pub(super) queue: LocalQueue,
     /// The average request duration in microseconds, or `None` until a request has completed.
-    pub(super) request_us: Option<u64>,
+    pub(super) mean_request_us: Option<u64>,
     /// Whether the pool has anything to report or request.
     pub(super) is_pending: bool,
     /// Whether this process has ever used the pool, in which case the ledger might have state for it.
     pub(super) was_used: bool,
-    pub(super) unacked: AckState,
+    pub(super) ack_state: AckState,
     /// The refund slots in ascending order. The deque keeps its capacity, so recording a request does not allocate.
     slots: VecDeque<Slot>,
     demand: Demand,
@@ -113,10 +113,10 @@ impl LocalPool {
             contended: false,
             reply_index: 0,
             queue: LocalQueue::default(),
-            request_us: None,
+            mean_request_us: None,
             is_pending: false,
             was_used: false,
-            unacked: AckState::default(),
+            ack_state: AckState::default(),
             slots: VecDeque::new(),
             demand: Demand::default(),
         }
@@ -161,7 +161,7 @@ impl LocalPool {
         if cost.rates() != [0; 4] {
             self.slot(slot).open += 1;
         }
-        self.unacked.touch();
+        self.ack_state.touch();
     }
 
     /// Adds the units of a granted request to the counters and spends them. Batch requests do not count toward the
@@ -179,8 +179,8 @@ impl LocalPool {
         }
         let entry = self.slot(slot);
         entry.refund.units.iter_mut().zip(units).for_each(|(known, more)| *known += more);
-        entry.unacked.touch();
-        self.unacked.touch();
+        entry.ack_state.touch();
+        self.ack_state.touch();
     }
 
     /// Keeps `slot` open for a future refund.
@@ -220,7 +220,7 @@ impl LocalPool {
         self.in_use = self.in_use.saturating_sub(1);
         if !may_stay {
             self.permits.returned += 1;
-            self.unacked.touch();
+            self.ack_state.touch();
             return self.contended;
         }
         self.contended && self.release_permits(0)
@@ -237,7 +237,7 @@ impl LocalPool {
             is_released |= slice.release(keep);
         }
         if is_released {
-            self.unacked.touch();
+            self.ack_state.touch();
         }
         self.release_permits(keep.permits) || is_released
     }
@@ -246,7 +246,7 @@ impl LocalPool {
         let excess = self.permits_free().saturating_sub(keep);
         if excess > 0 {
             self.permits.returned += excess;
-            self.unacked.touch();
+            self.ack_state.touch();
         }
         excess > 0
     }
@@ -323,14 +323,14 @@ impl LocalPool {
 
     /// Returns whether there is nothing left to report, request or clean up.
     pub(super) fn is_idle(&self) -> bool {
-        self.unacked.is_acked()
+        self.ack_state.is_acked()
             && !self.slots.front().is_some_and(Slot::is_done)
             && self.shortfall() == Amounts::default()
     }
 
     /// Adds the duration of a completed request to the moving average.
     pub(super) fn record_duration(&mut self, took_us: u64) {
-        self.request_us = Some(self.request_us.map_or(took_us, |request_us| (request_us * 7 + took_us) / 8));
+        self.mean_request_us = Some(self.mean_request_us.map_or(took_us, |request_us| (request_us * 7 + took_us) / 8));
     }
 
     /// Returns whether this pool currently needs the lease.
@@ -339,17 +339,17 @@ impl LocalPool {
             || self.in_use > 0
             || !self.queue.is_empty()
             || !self.slots.iter().all(Slot::is_done)
-            || !self.unacked.is_acked()
+            || !self.ack_state.is_acked()
     }
 
     /// Returns the pool's report for message `number`, if there is anything to report. Requests that are not admitted
     /// yet use `next_slot` or later.
     pub(super) fn report(&mut self, pool: PoolId, number: u64, next_slot: u64) -> Option<PoolReport> {
-        if !self.unacked.report_in(number) {
+        if !self.ack_state.report_in(number) {
             return None;
         }
         let oldest_slot = self.oldest_slot(next_slot);
-        let refunds = self.slots.iter_mut().filter_map(|slot| slot.unacked.report_in(number).then_some(slot.refund));
+        let refunds = self.slots.iter_mut().filter_map(|slot| slot.ack_state.report_in(number).then_some(slot.refund));
         Some(PoolReport {
             pool,
             rates: std::array::from_fn(|kind| {
@@ -369,8 +369,8 @@ impl LocalPool {
     /// A slot is dropped once it is fully reported and can receive no more refunds. Until then, the slot keeps its
     /// totals, because its reports are cumulative.
     pub(super) fn acknowledge(&mut self, number: u64, next_slot: u64) {
-        self.unacked.acknowledge(number);
-        self.slots.iter_mut().for_each(|slot| slot.unacked.acknowledge(number));
+        self.ack_state.acknowledge(number);
+        self.slots.iter_mut().for_each(|slot| slot.ack_state.acknowledge(number));
         while self.slots.front().is_some_and(|slot| slot.refund.slot < next_slot && slot.is_done()) {
             self.slots.pop_front();
         }
@@ -383,6 +383,6 @@ impl LocalPool {
         self.permits_base = self.in_use;
         self.slots.clear();
         self.reply_index = 0;
-        self.unacked.touch();
+        self.ack_state.touch();
     }
 }

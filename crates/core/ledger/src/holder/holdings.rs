@@ -18,9 +18,9 @@ pub(super) struct LocalPools {
     /// The pools that are not pending, but for which the node holds capacity.
     held: BTreeSet<PoolId>,
     /// The remaining pools that were used recently.
-    fading: BTreeSet<PoolId>,
+    recently_used: BTreeSet<PoolId>,
     /// The number of intervals for which the node has kept its lease without a long interruption.
-    known: usize,
+    lease_intervals: usize,
 }
 
 impl LocalPools {
@@ -34,8 +34,8 @@ impl LocalPools {
         if !local_pool.is_pending {
             local_pool.is_pending = true;
             self.pending.insert(id);
-            if !self.held.remove(&id) && !self.fading.remove(&id) {
-                local_pool.resume(self.known);
+            if !self.held.remove(&id) && !self.recently_used.remove(&id) {
+                local_pool.resume(self.lease_intervals);
             }
         }
         Some(local_pool)
@@ -54,7 +54,7 @@ impl LocalPools {
 
     pub(super) fn retain(&mut self, stays: impl Fn(PoolId) -> bool) {
         self.rows.retain(|&id, _| stays(id));
-        for set in [&mut self.pending, &mut self.held, &mut self.fading] {
+        for set in [&mut self.pending, &mut self.held, &mut self.recently_used] {
             set.retain(|&id| stays(id));
         }
     }
@@ -66,7 +66,7 @@ impl LocalPools {
 
     /// Ends an interval, and releases the capacity that is no longer in demand.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
-        self.known = intervals_after_tick(self.known, elapsed_us);
+        self.lease_intervals = intervals_after_tick(self.lease_intervals, elapsed_us);
         let rows = &mut self.rows;
         let pending = &mut self.pending;
         pending.iter().for_each(|id| rows.get_mut(id).into_iter().for_each(|local_pool| local_pool.tick(elapsed_us)));
@@ -80,7 +80,7 @@ impl LocalPools {
             !local_pool.is_pending && (local_pool.is_active() || local_pool.is_in_use())
         };
         self.held.retain(|&id| rests(id));
-        self.fading.retain(|&id| rests(id));
+        self.recently_used.retain(|&id| rests(id));
     }
 
     /// Returns the pool reports for message `number`. `next_slot` returns the earliest slot of the requests that are
@@ -106,7 +106,7 @@ impl LocalPools {
     pub(super) fn acknowledge(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) {
         let rows = &mut self.rows;
         let held = &mut self.held;
-        let fading = &mut self.fading;
+        let fading = &mut self.recently_used;
         self.pending.retain(|&id| {
             let Some(local_pool) = rows.get_mut(&id) else { return false };
             let next = next_slot(local_pool);

@@ -18,18 +18,18 @@ pub(super) struct LocalQueue {
     /// The waiting requests in order of arrival, with their priorities.
     waits: BTreeMap<WaitId, u8>,
     /// The number of waiting requests for each priority.
-    waiting: BTreeMap<u8, u64>,
-    now: ServedCounts,
-    before: ServedCounts,
+    count_by_priority: BTreeMap<u8, u64>,
+    current_period: ServedCounts,
+    previous_period: ServedCounts,
     /// The time at which the last request was served, or at which the queue stopped being empty.
-    since: BootTime,
+    last_progress: BootTime,
 }
 
 /// The requests that were served in one measurement period. Only time during which requests were waiting is counted.
 #[derive(Debug, Default)]
 struct ServedCounts {
     by_priority: BTreeMap<u8, u64>,
-    took_us: u64,
+    duration_us: u64,
 }
 
 impl LocalQueue {
@@ -49,15 +49,15 @@ impl LocalQueue {
 
     pub(super) fn push(&mut self, now: BootTime, id: WaitId, priority: u8) {
         if self.waits.is_empty() {
-            self.since = now;
+            self.last_progress = now;
         }
         self.waits.insert(id, priority);
-        *self.waiting.entry(priority).or_default() += 1;
+        *self.count_by_priority.entry(priority).or_default() += 1;
     }
 
     pub(super) fn remove(&mut self, id: WaitId) -> Option<u8> {
         let priority = self.waits.remove(&id)?;
-        if let Some(waiting) = self.waiting.get_mut(&priority) {
+        if let Some(waiting) = self.count_by_priority.get_mut(&priority) {
             *waiting -= 1;
         }
         Some(priority)
@@ -66,17 +66,19 @@ impl LocalQueue {
     /// Removes a request from the queue and counts it as served.
     pub(super) fn remove_served(&mut self, now: BootTime, id: WaitId) {
         let Some(priority) = self.remove(id) else { return };
-        self.now.took_us += now.0.saturating_sub(self.since.0);
-        self.since = now;
-        *self.now.by_priority.entry(priority).or_default() += 1;
-        if self.now.took_us >= PERIOD_US_MIN && self.now.by_priority.values().sum::<u64>() >= PERIOD_REQUESTS_MIN {
-            self.before = std::mem::take(&mut self.now);
+        self.current_period.duration_us += now.0.saturating_sub(self.last_progress.0);
+        self.last_progress = now;
+        *self.current_period.by_priority.entry(priority).or_default() += 1;
+        if self.current_period.duration_us >= PERIOD_US_MIN
+            && self.current_period.by_priority.values().sum::<u64>() >= PERIOD_REQUESTS_MIN
+        {
+            self.previous_period = std::mem::take(&mut self.current_period);
         }
     }
 
     /// Returns the number of waiting requests that are ahead of a new request with this priority.
     pub(super) fn count_ahead(&self, priority: u8) -> u64 {
-        self.waiting.range(..=priority).map(|(_, waiting)| waiting).sum()
+        self.count_by_priority.range(..=priority).map(|(_, waiting)| waiting).sum()
     }
 
     /// Estimates the wait for a request with this priority, in microseconds. Returns `None` if no request was served
@@ -88,7 +90,7 @@ impl LocalQueue {
         let overall_wait_us =
             self.service_time_us(now, self.count_ahead(priority) + itself, self.served_count(0..=u8::MAX))?;
         // If higher-priority requests keep arriving, this priority is served more slowly than the queue as a whole.
-        let same_priority = self.waiting.get(&priority).copied().filter(|&same_priority| same_priority > 0);
+        let same_priority = self.count_by_priority.get(&priority).copied().filter(|&same_priority| same_priority > 0);
         let priority_wait_us = same_priority.and_then(|same_priority| {
             self.service_time_us(now, same_priority + itself, self.served_count(priority..=priority))
         });
@@ -98,7 +100,7 @@ impl LocalQueue {
     fn served_count(&self, priorities: std::ops::RangeInclusive<u8>) -> u64 {
         let of =
             |counts: &ServedCounts| counts.by_priority.range(priorities.clone()).map(|(_, served)| served).sum::<u64>();
-        of(&self.before) + of(&self.now)
+        of(&self.previous_period) + of(&self.current_period)
     }
 
     /// Estimates the time to serve `count` requests, given that `served` requests were served in the measured time.
@@ -106,8 +108,8 @@ impl LocalQueue {
         if served == 0 {
             return None;
         }
-        let took_us = u128::from(self.before.took_us + self.now.took_us);
-        let quiet_us = if self.waits.is_empty() { 0 } else { now.0.saturating_sub(self.since.0) };
+        let took_us = u128::from(self.previous_period.duration_us + self.current_period.duration_us);
+        let quiet_us = if self.waits.is_empty() { 0 } else { now.0.saturating_sub(self.last_progress.0) };
         // The next request might already be taking longer than the earlier requests did.
         let next = (took_us + u128::from(quiet_us)) * u128::from(count) / u128::from(served + 1);
         let each = took_us * u128::from(count) / u128::from(served);

@@ -21,7 +21,7 @@ const QUEUED_MAX: usize = 4_096;
 impl LeaseHolder {
     /// Returns the time at which the next message is due, or `None` while the lease is not needed.
     pub fn next_message_due(&self, now: BootTime) -> Option<BootTime> {
-        if !self.up {
+        if !self.is_registered {
             return None;
         }
         let open = self.earliest_send_time(now);
@@ -32,10 +32,10 @@ impl LeaseHolder {
         // request.
         let active = self.unanswered_since.is_some()
             || self.roll_is_due
-            || now < self.free_until
-            || !self.own_shares.kept.is_empty()
+            || now < self.keep_alive_until
+            || !self.own_shares.persisted.is_empty()
             || !self.waiting.is_empty()
-            || !self.held.is_empty()
+            || !self.running_reservations.is_empty()
             || !self.ends.is_empty()
             || !self.absorbed.is_empty()
             || self.caller_slices.is_active()
@@ -60,41 +60,41 @@ impl LeaseHolder {
         let is_overtaking = self.is_overtaking(now);
         if self.in_flight.is_some() && !is_overtaking {
             // The reply timed out, so the leader might not have the waiting requests. Send them again.
-            self.waiting.values_mut().for_each(|waiting| waiting.named_at = None);
+            self.waiting.values_mut().for_each(|waiting| waiting.last_sent_at = None);
         }
         // The leader can batch a renewal with other nodes' renewals if nothing on this node is waiting for the reply.
         let deferrable = !self.urgent
             && self.in_flight.is_none()
             && self.waiting.is_empty()
             && self.absorbed.is_empty()
-            && self.own_shares.kept.is_empty()
+            && self.own_shares.persisted.is_empty()
             && !self.caller_slices.has_more_requests();
-        self.number += 1;
-        let slices = self.caller_slices.requests(self.number, is_overtaking);
+        self.message_number += 1;
+        let slices = self.caller_slices.requests(self.message_number, is_overtaking);
         let is_repeat = is_overtaking && self.pacing.lease_requests_in.is_some();
         let lease_requests = if is_repeat { Vec::new() } else { self.pools.lease_requests() };
         if !lease_requests.is_empty() {
-            self.pacing.lease_requests_in = Some(self.number);
+            self.pacing.lease_requests_in = Some(self.message_number);
         }
         for end in self.caller_slices.take_ended() {
             self.report_end(end);
         }
         self.urgent = self.caller_slices.has_more_requests();
         self.last_sent = now;
-        self.in_flight = Some(SentMessage { number: self.number, at: now, deferrable });
+        self.in_flight = Some(SentMessage { number: self.message_number, sent_at: now, deferrable });
         self.unanswered_since.get_or_insert(now);
         let report = self.report();
         let queued = self.requests_to_send(now, is_overtaking);
         Some(NodeMessage {
-            who: self.who,
-            number: self.number,
-            sent: now,
+            lease_id: self.lease_id,
+            number: self.message_number,
+            sent_at: now,
             windows: self.windows,
             report,
             queued,
             lease_requests,
-            slices,
-            recalled: self.caller_slices.last_recall(),
+            slice_requests: slices,
+            last_recall: self.caller_slices.last_recall(),
             deferrable,
         })
     }
@@ -103,7 +103,7 @@ impl LeaseHolder {
     /// time thereby keeps its place in the queue.
     pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
-            waiting.since = BootTime(waiting.since.0.saturating_sub(waited_us));
+            waiting.queued_at = BootTime(waiting.queued_at.0.saturating_sub(waited_us));
         }
     }
 
@@ -120,8 +120,8 @@ impl LeaseHolder {
             return queued;
         }
         for waiting in self.waiting.values_mut() {
-            let is_due = waiting.named_at.is_none_or(|sent_at| now.0 >= sent_at.0 + LEASE_US);
-            let is_repeat = is_overtaking && waiting.named_at > Some(self.pacing.acknowledged_until);
+            let is_due = waiting.last_sent_at.is_none_or(|sent_at| now.0 >= sent_at.0 + LEASE_US);
+            let is_repeat = is_overtaking && waiting.last_sent_at > Some(self.pacing.acknowledged_until);
             if !is_due && !is_repeat {
                 continue;
             }
@@ -131,10 +131,10 @@ impl LeaseHolder {
             }
             queued.push(waiting.queued_request(now));
             if is_due {
-                waiting.named_at = Some(now);
+                waiting.last_sent_at = Some(now);
             }
-            waiting.was_named = true;
-            waiting.first_named_in.get_or_insert(self.number);
+            waiting.was_sent = true;
+            waiting.first_sent_in.get_or_insert(self.message_number);
         }
         queued
     }
@@ -143,18 +143,19 @@ impl LeaseHolder {
     pub fn resend_unanswered(&mut self) {
         self.in_flight = None;
         self.urgent |= !self.waiting.is_empty();
-        self.waiting.values_mut().for_each(|waiting| waiting.named_at = None);
+        self.waiting.values_mut().for_each(|waiting| waiting.last_sent_at = None);
     }
 
     /// Applies a reply, and returns the leader's decisions on waiting requests.
     pub(super) fn apply_reply(&mut self, now: BootTime, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
         // Replies to an earlier process or lease refer to units that no longer exist.
-        let is_same_process = (reply.who.node, reply.who.incarnation) == (self.who.node, self.who.incarnation);
-        if !self.up || !is_same_process || reply.who.epoch < self.who.epoch {
+        let is_same_process =
+            (reply.lease_id.node, reply.lease_id.incarnation) == (self.lease_id.node, self.lease_id.incarnation);
+        if !self.is_registered || !is_same_process || reply.lease_id.epoch < self.lease_id.epoch {
             return Vec::new();
         }
-        if reply.who.epoch > self.who.epoch {
-            self.start_epoch(reply.who.epoch);
+        if reply.lease_id.epoch > self.lease_id.epoch {
+            self.start_epoch(reply.lease_id.epoch);
         }
         if reply.term > self.term {
             self.handle_new_leader(reply);
@@ -165,11 +166,11 @@ impl LeaseHolder {
         self.unanswered_since = None;
 
         // Renew the lease before applying the decisions, because a grant can be used only under a valid lease.
-        if let Some((number, sent)) = reply.answers_to {
+        if let Some((number, sent)) = reply.in_reply_to {
             self.acknowledge(number);
             self.pacing.acknowledged_until = self.pacing.acknowledged_until.max(sent);
             // Rule (c): a lease measured from the reply would outlast the lease that the ledger has recorded.
-            let renewed_from = if self.rules.lease_runs_from_sending { sent } else { now };
+            let renewed_from = if self.rules.lease_starts_at_send_time { sent } else { now };
             self.lease_until = self.lease_until.max(lease_end(renewed_from));
         }
         for pool in &reply.pools {
@@ -179,7 +180,7 @@ impl LeaseHolder {
         let outcomes = decided.collect();
 
         // This must follow the decisions, so that a slice granted in this reply is not treated as denied.
-        if let Some((number, _)) = reply.answers_to {
+        if let Some((number, _)) = reply.in_reply_to {
             self.caller_slices.drop_denied(now, number);
         }
         self.urgent |= self.caller_slices.apply_recall(&reply.recall);
@@ -190,10 +191,10 @@ impl LeaseHolder {
     /// received.
     fn handle_new_leader(&mut self, reply: &Reply) {
         self.term = reply.term;
-        let acked_number = reply.answers_to.map(|(number, _)| number);
+        let acked_number = reply.in_reply_to.map(|(number, _)| number);
         for waiting in self.waiting.values_mut() {
-            waiting.named_at = None;
-            waiting.first_named_in = waiting.first_named_in.filter(|&number| acked_number == Some(number));
+            waiting.last_sent_at = None;
+            waiting.first_sent_in = waiting.first_sent_in.filter(|&number| acked_number == Some(number));
         }
         self.urgent |= !self.waiting.is_empty();
     }
@@ -230,8 +231,8 @@ impl LeaseHolder {
         local_pool.reply_index = reply.index;
         local_pool.contended = pool.contended;
         let known = self.backlogs.entry(pool.pool).or_default();
-        let last_acked_message = known.answered.max(reply.answers_to.map_or(0, |(number, _)| number));
-        *known = KnownBacklog { backlog: pool.backlog.clone(), at: now, answered: last_acked_message };
+        let last_acked_message = known.last_acked_message.max(reply.in_reply_to.map_or(0, |(number, _)| number));
+        *known = KnownBacklog { backlog: pool.backlog.clone(), received_at: now, last_acked_message };
         if pool.contended && local_pool.release_all() {
             self.urgent = true;
         }
@@ -265,14 +266,14 @@ impl LeaseHolder {
                 }
                 Some((id, WaitOutcome::Granted { ticket, position: *position, aged: *aged }))
             }
-            LeaderDecision::Refused { scope, dimension, retry, retry_us } => {
+            LeaderDecision::Rejected { scope, dimension, retry, retry_us } => {
                 self.leave_queue(pool, id);
                 self.end(seq, None);
                 let scope = *scope;
                 let dimension = *dimension;
                 let retry = *retry;
                 let retry_us = *retry_us;
-                Some((id, WaitOutcome::Refused { scope, dimension, retry, retry_us }))
+                Some((id, WaitOutcome::Rejected { scope, dimension, retry, retry_us }))
             }
         }
     }
@@ -281,11 +282,11 @@ impl LeaseHolder {
     /// request that has left the queue, in which case it is returned.
     fn apply_decision_without_wait(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
-        let is_current_lease = *epoch == self.who.epoch;
+        let is_current_lease = *epoch == self.lease_id.epoch;
         if self.caller_slices.accept(now, seq, hold, is_current_lease, &mut self.next_seq) {
             return;
         }
-        let runs = self.held.contains_key(&seq)
+        let runs = self.running_reservations.contains_key(&seq)
             || self.caller_slices.contains(seq)
             || self.absorbed.iter().any(|&(known, _)| known == seq);
         let ended = self.ends.iter().any(|(end, _)| end.seq == seq);
@@ -298,7 +299,7 @@ impl LeaseHolder {
     /// Starts a new epoch after the ledger has expired the lease. All grants under the old lease are void, and waiting
     /// requests are sent again.
     fn start_epoch(&mut self, epoch: Epoch) {
-        self.who.epoch = epoch;
+        self.lease_id.epoch = epoch;
         self.lease_until = BootTime(0);
         self.in_flight = None;
         self.urgent = true;
@@ -308,7 +309,7 @@ impl LeaseHolder {
         for (id, waiting) in std::mem::take(&mut self.waiting) {
             // Under its old sequence number, the request might have been granted units from the old lease.
             self.by_seq.remove(&waiting.seq);
-            if waiting.was_named {
+            if waiting.was_sent {
                 self.end(waiting.seq, None);
             }
             let seq = self.assign_seq(id);
@@ -319,7 +320,7 @@ impl LeaseHolder {
     /// Returns the sequence number below which every reservation has ended and has been reported.
     fn low_water_mark(&self) -> u64 {
         let waiting = self.by_seq.keys().next().copied();
-        let held = self.held.keys().next().copied();
+        let held = self.running_reservations.keys().next().copied();
         let absorbed = self.absorbed.iter().map(|&(seq, _)| seq).min();
         let ends = self.ends.iter().map(|(end, _)| end.seq).min();
         [waiting, held, absorbed, ends, self.caller_slices.oldest_seq()]
@@ -330,7 +331,7 @@ impl LeaseHolder {
     }
 
     fn report(&mut self) -> Report {
-        let number = self.number;
+        let number = self.message_number;
         let low = self.low_water_mark();
         let absorbed =
             self.absorbed.iter_mut().filter_map(|(seq, ack_state)| ack_state.report_in(number).then_some(*seq));
@@ -339,7 +340,7 @@ impl LeaseHolder {
         let ends = ends.collect();
         let pools = self.pools.report(number, |local_pool| next_slot(self.stamp, &self.waiting, local_pool));
         let lowered = self.caller_slices.reductions(number);
-        Report { pools, absorbed, ends, low, shares: self.own_shares.kept.clone(), lowered }
+        Report { pools, absorbed, ends, low, shares: self.own_shares.persisted.clone(), lowered }
     }
 }
 

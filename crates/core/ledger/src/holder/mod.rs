@@ -55,25 +55,25 @@ pub struct Ticket {
     amounts: Amounts,
     slot: u64,
     /// The pool's tokens that were spent under this lease, including this request's tokens.
-    spent: u64,
+    tokens_spent: u64,
     /// The time at which the ticket was issued.
-    since: BootTime,
+    issued_at: BootTime,
     /// The reservation that holds the tenants' capacity: either the request's own or a caller slice.
     seq: Option<u64>,
     /// The request's maximum usage.
-    worst: Spend,
-    left: RemainingQuota,
+    max_usage: Spend,
+    remaining_quota: RemainingQuota,
     source: TicketSource,
     send_by: BootTime,
     replica: Option<ReplicaId>,
-    fills_gaps: bool,
+    is_batch: bool,
 }
 
 /// The node's view of a caller's remaining quotas after a request was admitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemainingQuota {
     /// The tokens remaining in the smallest token quota.
-    pub quota: Option<u64>,
+    pub tokens: Option<u64>,
     /// The amount remaining in the smallest budget, in nano-USD.
     pub budget: Option<u64>,
     /// The session's remaining budget in nano-USD, and its remaining tokens.
@@ -90,7 +90,7 @@ enum TicketSource {
     /// The node's own share.
     Share,
     /// No source, because limits are not being enforced.
-    Nothing,
+    Unlimited,
 }
 
 /// The result of trying to admit a new request.
@@ -98,18 +98,18 @@ enum TicketSource {
 #[expect(clippy::large_enum_variant, reason = "one at a time, taken apart at once")]
 pub enum Decision {
     /// The request is admitted.
-    Go(Ticket),
+    Admit(Ticket),
     /// The request waits for the leader's decision.
     Wait(WaitId),
     /// The request is too large to ever fit in a limit.
-    Never {
+    TooLarge {
         /// The limit that the request exceeds.
         dimension: Dimension,
         /// The maximum that the limit admits.
-        most: u64,
+        max: u64,
     },
     /// The pool does not exist.
-    NoPool,
+    UnknownPool,
 }
 
 /// The outcome of a request's wait.
@@ -126,7 +126,7 @@ pub enum WaitOutcome {
         aged: bool,
     },
     /// A tenant's limit rejected the request.
-    Refused {
+    Rejected {
         /// The tenant whose limit was reached.
         scope: Scope,
         /// The limit that was reached.
@@ -142,11 +142,11 @@ pub enum WaitOutcome {
 #[derive(Debug)]
 pub struct LeaseHolder {
     rules: Rules,
-    who: LeaseId,
-    up: bool,
+    lease_id: LeaseId,
+    is_registered: bool,
     lease_until: BootTime,
     /// The time until which the lease is kept alive for requests that consume none of its capacity.
-    free_until: BootTime,
+    keep_alive_until: BootTime,
     stamp: Stamp,
     /// The most recent time that was passed in.
     now: BootTime,
@@ -155,13 +155,13 @@ pub struct LeaseHolder {
     waiting: BTreeMap<WaitId, WaitingRequest>,
     by_seq: BTreeMap<u64, WaitId>,
     next_seq: u64,
-    next_wait: u64,
+    next_wait_id: u64,
     absorbed: Vec<(u64, AckState)>,
     ends: Vec<(ReservationEnd, AckState)>,
     /// The running reservations that hold tenant capacity, and whether completing each releases any capacity.
-    held: BTreeMap<u64, bool>,
+    running_reservations: BTreeMap<u64, bool>,
     term: u64,
-    number: u64,
+    message_number: u64,
     in_flight: Option<SentMessage>,
     pacing: Pacing,
     last_sent: BootTime,
@@ -183,15 +183,15 @@ pub struct LeaseHolder {
 struct WaitingRequest {
     request: Request,
     seq: u64,
-    since: BootTime,
+    queued_at: BootTime,
     /// The latest known ledger time when the request arrived. Its refund slot cannot be earlier.
     stamp: Stamp,
     /// The time at which the request was last sent to the leader, or `None` if the leader might not have it.
-    named_at: Option<BootTime>,
+    last_sent_at: Option<BootTime>,
     /// The number of the first message that sent the request to the current leader.
-    first_named_in: Option<u64>,
+    first_sent_in: Option<u64>,
     /// Whether the request was ever sent under its current sequence number, so that some leader might have it.
-    was_named: bool,
+    was_sent: bool,
 }
 
 impl Ticket {
@@ -207,7 +207,7 @@ impl Ticket {
 
     /// Returns the caller's remaining quotas.
     pub fn remaining_quota(&self) -> RemainingQuota {
-        self.left
+        self.remaining_quota
     }
 
     /// Returns the epoch of the lease that issued the ticket.
@@ -218,7 +218,7 @@ impl Ticket {
     /// Returns the pool's tokens that the node has spent under the ticket's lease, including this request's tokens. The
     /// last such value in the journal shows how much of a lost slice was never spent.
     pub fn tokens_spent(&self) -> u64 {
-        self.spent
+        self.tokens_spent
     }
 
     /// Returns whether the node issued the ticket on its own, without a lease or the leader.
@@ -232,10 +232,10 @@ impl LeaseHolder {
     pub fn new(rules: Rules) -> Self {
         Self {
             rules,
-            who: LeaseId::default(),
-            up: false,
+            lease_id: LeaseId::default(),
+            is_registered: false,
             lease_until: BootTime(0),
-            free_until: BootTime(0),
+            keep_alive_until: BootTime(0),
             stamp: Stamp(0),
             now: BootTime(0),
             pools: LocalPools::default(),
@@ -243,12 +243,12 @@ impl LeaseHolder {
             waiting: BTreeMap::new(),
             by_seq: BTreeMap::new(),
             next_seq: 1,
-            next_wait: 1,
+            next_wait_id: 1,
             absorbed: Vec::new(),
             ends: Vec::new(),
-            held: BTreeMap::new(),
+            running_reservations: BTreeMap::new(),
             term: 0,
-            number: 0,
+            message_number: 0,
             in_flight: None,
             pacing: Pacing::default(),
             last_sent: BootTime(0),
@@ -266,8 +266,8 @@ impl LeaseHolder {
 
     /// Records that the ledger has registered this process and assigned it an incarnation.
     pub fn node_up(&mut self, node: NodeId, incarnation: Incarnation, stamp: Stamp) {
-        self.who = LeaseId { node, incarnation, epoch: Epoch(1) };
-        self.up = true;
+        self.lease_id = LeaseId { node, incarnation, epoch: Epoch(1) };
+        self.is_registered = true;
         self.unanswered_since = None;
         self.stamp = stamp;
     }
@@ -317,20 +317,20 @@ impl LeaseHolder {
     /// Decides whether a request is admitted immediately or has to wait for the leader.
     pub fn admit(&mut self, now: BootTime, request: &Request) -> Decision {
         self.now = now;
-        let Some(local_pool) = self.pools.get_mut(request.pool) else { return Decision::NoPool };
+        let Some(local_pool) = self.pools.get_mut(request.pool) else { return Decision::UnknownPool };
 
         // A request that can never fit in a limit would wait forever.
         if let Some((dimension, max)) = local_pool.terms.exceeded_limit(request.spend)
             && !self.own_shares.can_ever_admit(request)
         {
-            return Decision::Never { dimension, most: max };
+            return Decision::TooLarge { dimension, max };
         }
 
         // The pool is green (it can admit requests locally) if the lease is valid, no requests are queued, and the
         // slice covers the request. Even a pool without limits needs a lease, because a node without a lease might have
         // missed key revocations.
         let cost = local_pool.cost(request.spend);
-        let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
+        let leased = self.is_registered && (!self.rules.holder_checks_expiry || now < self.lease_until);
         // Only the leader can place a request on a replica or find spare capacity for a batch request.
         let is_for_slices = request.replica.is_none() && !request.is_batch();
         let is_green = leased && !local_pool.contended && local_pool.covers(cost) && is_for_slices;
@@ -348,7 +348,7 @@ impl LeaseHolder {
         if is_green && (caller_slice.is_some() || request.tenants.is_empty()) {
             if cost == Amounts::default() {
                 // The counters do not show that the pool is in use, but the next request will also need the lease.
-                self.free_until = BootTime(now.0 + LEASE_US);
+                self.keep_alive_until = BootTime(now.0 + LEASE_US);
             }
             let slot = self.stamp.slot();
             local_pool.spend(cost, slot);
@@ -358,20 +358,20 @@ impl LeaseHolder {
                 self.urgent = true;
             }
             let spent = local_pool.tokens_spent();
-            return Decision::Go(Ticket {
+            return Decision::Admit(Ticket {
                 pool: request.pool,
-                epoch: self.who.epoch,
+                epoch: self.lease_id.epoch,
                 amounts: cost,
                 slot,
-                spent,
-                since: now,
+                tokens_spent: spent,
+                issued_at: now,
                 seq: caller_slice.map(|(seq, _)| seq),
-                worst: request.spend,
-                left: caller_slice.map(|(_, left)| left).unwrap_or_default(),
+                max_usage: request.spend,
+                remaining_quota: caller_slice.map(|(_, left)| left).unwrap_or_default(),
                 source: TicketSource::Lease,
                 send_by: self.send_deadline(now),
                 replica: None,
-                fills_gaps: false,
+                is_batch: false,
             });
         }
 
@@ -379,7 +379,7 @@ impl LeaseHolder {
         if local_pool.queue.non_batch_count() == 0
             && let Some(ticket) = self.admit_from_share(now, request)
         {
-            return Decision::Go(ticket);
+            return Decision::Admit(ticket);
         }
 
         // Never reject here, because the leader might have capacity that this node lacks.
@@ -414,7 +414,7 @@ impl LeaseHolder {
         let Some(waiting) = self.waiting.remove(&id) else { return };
         self.by_seq.remove(&waiting.seq);
         self.leave_queue(waiting.request.pool, id);
-        if waiting.was_named {
+        if waiting.was_sent {
             self.end(waiting.seq, None);
             self.urgent = true;
         }
@@ -427,7 +427,7 @@ impl LeaseHolder {
 
     /// Returns the node's ID, incarnation and lease epoch.
     pub fn lease_id(&self) -> LeaseId {
-        self.who
+        self.lease_id
     }
 
     /// Returns the time at which the lease expires on the node's own clock.
@@ -459,22 +459,15 @@ impl LeaseHolder {
     }
 
     fn enqueue(&mut self, now: BootTime, request: &Request) -> WaitId {
-        let id = WaitId(self.next_wait);
-        self.next_wait += 1;
+        let id = WaitId(self.next_wait_id);
+        self.next_wait_id += 1;
         let seq = self.assign_seq(id);
         let request = request.clone();
         let last_sent_at = None;
         let first_sent_in = None;
         let was_sent = false;
-        let waiting = WaitingRequest {
-            request,
-            seq,
-            since: now,
-            stamp: self.stamp,
-            named_at: last_sent_at,
-            first_named_in: first_sent_in,
-            was_named: was_sent,
-        };
+        let waiting =
+            WaitingRequest { request, seq, queued_at: now, stamp: self.stamp, last_sent_at, first_sent_in, was_sent };
         self.waiting.insert(id, waiting);
         self.urgent = true;
         id
@@ -493,8 +486,8 @@ impl LeaseHolder {
             self.finish_from_share(ticket, used);
             return;
         }
-        let duration_us = self.now.0.saturating_sub(ticket.since.0);
-        let is_current_lease = ticket.epoch == self.who.epoch;
+        let duration_us = self.now.0.saturating_sub(ticket.issued_at.0);
+        let is_current_lease = ticket.epoch == self.lease_id.epoch;
         if let Some(local_pool) = self.pools.get_mut(ticket.pool) {
             let permits = ticket.amounts.permits;
             let held = ticket.amounts.rates();
@@ -505,7 +498,7 @@ impl LeaseHolder {
                 *known += taken[kind].saturating_sub(held[kind]);
             }
             if held.iter().zip(taken).any(|(&held, taken)| held > 0 && taken > held) {
-                local_pool.unacked.touch();
+                local_pool.ack_state.touch();
             }
             // Refund only within the same lease, because the ledger has burned the units of earlier leases (rule d).
             if is_current_lease {
@@ -515,15 +508,15 @@ impl LeaseHolder {
             if permits > 0 && used.is_some() {
                 local_pool.record_duration(duration_us);
             }
-            if permits > 0 && local_pool.free_permit(is_current_lease && !ticket.fills_gaps) {
+            if permits > 0 && local_pool.free_permit(is_current_lease && !ticket.is_batch) {
                 self.urgent = true;
             }
         }
         // Settle the caller's limits against the request's slice, or else end the request's own reservation.
         if let Some(seq) = ticket.seq
-            && !self.caller_slices.finish(seq, ticket.worst, used, &mut self.urgent)
+            && !self.caller_slices.finish(seq, ticket.max_usage, used, &mut self.urgent)
         {
-            self.urgent |= self.held.remove(&seq).unwrap_or(true) || used.is_none();
+            self.urgent |= self.running_reservations.remove(&seq).unwrap_or(true) || used.is_none();
             self.end(seq, used);
         }
     }
@@ -551,7 +544,7 @@ impl LeaseHolder {
     /// Turns a granted hold into a ticket. Returns `None` if the grant arrived too late and must be returned.
     fn accept_grant(&mut self, now: BootTime, waiting: &WaitingRequest, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
         let leased = !self.rules.holder_checks_expiry || now < self.lease_until;
-        if epoch != self.who.epoch || !leased {
+        if epoch != self.lease_id.epoch || !leased {
             return None;
         }
         let slot = hold.slot;
@@ -564,24 +557,24 @@ impl LeaseHolder {
         let mut ack_state = AckState::default();
         ack_state.touch();
         self.absorbed.push((waiting.seq, ack_state));
-        let is_held = hold.tenants || hold.replica.is_some();
+        let is_held = hold.holds_tenant_limits || hold.replica.is_some();
         if is_held {
             let frees =
                 hold.replica.is_some() || waiting.request.tenants.iter().any(TenantLimits::releases_on_completion);
-            self.held.insert(waiting.seq, frees);
+            self.running_reservations.insert(waiting.seq, frees);
         }
         Some(Ticket {
             pool: waiting.request.pool,
             epoch,
             amounts: hold.amounts,
             slot,
-            spent,
-            since: now,
+            tokens_spent: spent,
+            issued_at: now,
             seq: is_held.then_some(waiting.seq),
             replica: hold.replica,
-            fills_gaps: is_batch,
-            worst: waiting.request.spend,
-            left: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
+            is_batch,
+            max_usage: waiting.request.spend,
+            remaining_quota: self.caller_slices.update_remaining(&waiting.request.tenants, hold, &mut self.next_seq),
             source: TicketSource::Lease,
             send_by: self.send_deadline(now),
         })
@@ -591,11 +584,11 @@ impl LeaseHolder {
 impl WaitingRequest {
     /// Returns the same request with a new sequence number that no leader has received yet.
     fn with_seq(self, seq: u64) -> Self {
-        Self { seq, named_at: None, first_named_in: None, was_named: false, ..self }
+        Self { seq, last_sent_at: None, first_sent_in: None, was_sent: false, ..self }
     }
 
     fn queued_request(&self, now: BootTime) -> QueuedRequest {
-        let waited_us = now.0.saturating_sub(self.since.0);
+        let waited_us = now.0.saturating_sub(self.queued_at.0);
         QueuedRequest { seq: self.seq, request: self.request.clone(), waited_us }
     }
 }

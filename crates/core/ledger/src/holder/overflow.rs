@@ -17,7 +17,7 @@ const DONATION_PERIOD_US: u64 = 2_000_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overflow {
     /// For each rate limit, the total overflow at the last donation, and the refund slot for any overflow since then.
-    given: ByRate<Option<(u128, u64)>>,
+    donated: ByRate<Option<(u128, u64)>>,
     /// The slot of the last check.
     slot: u64,
     /// The time until which the common part is assumed to be short of capacity.
@@ -32,7 +32,7 @@ impl LeaseHolder {
         let slot = self.stamp.slot();
         let stamp = Stamp(discount_drift(now));
         let rules = self.rules;
-        let Some(share) = self.own_shares.pools.get_mut(&id).filter(|_| self.up) else { return };
+        let Some(share) = self.own_shares.pools.get_mut(&id).filter(|_| self.is_registered) else { return };
         let overflow = &mut share.overflow;
         if is_short {
             overflow.short_until = BootTime(now.0.saturating_add(DONATION_PERIOD_US));
@@ -41,11 +41,11 @@ impl LeaseHolder {
         // Either the next unit started to accrue after the last check, or all earlier overflow was donated at that
         // check.
         let last_slot = std::mem::replace(&mut overflow.slot, slot);
-        if !is_wanted && overflow.given == [None; 4] {
+        if !is_wanted && overflow.donated == [None; 4] {
             return;
         }
         let Some(local_pool) = self.pools.get_mut(id) else { return };
-        for (kind, donated) in overflow.given.iter_mut().enumerate() {
+        for (kind, donated) in overflow.donated.iter_mut().enumerate() {
             let bucket = share.buckets[kind].as_mut().filter(|_| is_wanted);
             let next = bucket.and_then(|bucket| {
                 let (overflowed, until) = bucket.overflow_at(stamp);

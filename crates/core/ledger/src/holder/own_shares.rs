@@ -18,13 +18,13 @@ const SHARE_SLOTS: usize = 1_024;
 #[derive(Debug, Default)]
 pub(super) struct OwnShares {
     /// The time that requests wait without a lease before degraded modes take effect. `None` means forever.
-    after_us: Option<u64>,
-    order: Option<Config>,
+    degraded_after_us: Option<u64>,
+    policy_config: Option<Config>,
     pub(super) pools: BTreeMap<PoolId, OwnShare>,
     /// The shares on this node's disk that must be reported to the ledger.
-    pub(super) kept: Vec<(PoolId, u64)>,
-    from_shares: u64,
-    without_limits: u64,
+    pub(super) persisted: Vec<(PoolId, u64)>,
+    served_from_shares: u64,
+    served_without_limits: u64,
 }
 
 /// A pool's degraded mode, and the node's share of the pool.
@@ -36,7 +36,7 @@ pub(super) struct OwnShare {
     pub(super) buckets: ByRate<Option<Bucket>>,
     pub(super) overflow: Overflow,
     /// The permit limit that already applies while a reduction of the share is pending.
-    permits_to_be: Option<u64>,
+    pending_permit_limit: Option<u64>,
     /// The time until which requests from an earlier process might still be in flight.
     permits_from: BootTime,
     in_use: u64,
@@ -55,7 +55,7 @@ impl OwnShares {
 impl OwnShare {
     fn set_limits(&mut self, now: Stamp, limits: Option<PoolLimits>, rules: Rules) {
         self.limits = limits;
-        self.permits_to_be = None;
+        self.pending_permit_limit = None;
         let rates = limits.map_or([None; 4], |limits| limits.rates());
         for (bucket, limit) in self.buckets.iter_mut().zip(rates) {
             match (bucket.as_mut(), limit) {
@@ -63,7 +63,7 @@ impl OwnShare {
                     bucket.advance(now, rules);
                     bucket.set_limit(limit);
                 }
-                (None, Some(limit)) if rules.shares_begin_empty => {
+                (None, Some(limit)) if rules.shares_start_empty => {
                     *bucket = Some(Bucket::empty(limit, now, SHARE_SLOTS))
                 }
                 (_, limit) => *bucket = limit.map(|limit| Bucket::new(limit, now, SHARE_SLOTS)),
@@ -73,7 +73,8 @@ impl OwnShare {
 
     fn permits_free(&self, now: BootTime) -> u64 {
         let permit_limit = self.limits.and_then(|limits| limits.concurrent);
-        let permit_limit = permit_limit.map(|permit_limit| permit_limit.min(self.permits_to_be.unwrap_or(u64::MAX)));
+        let permit_limit =
+            permit_limit.map(|permit_limit| permit_limit.min(self.pending_permit_limit.unwrap_or(u64::MAX)));
         match permit_limit {
             Some(_) if now < self.permits_from => 0,
             Some(permit_limit) => permit_limit.saturating_sub(self.in_use),
@@ -134,8 +135,8 @@ impl LeaseHolder {
     /// `policy_config` is the leader's configuration for ordering waiting requests.
     pub fn start(&mut self, now: BootTime, degraded_after_us: u64, policy_config: Config) {
         self.unanswered_since.get_or_insert(now);
-        self.own_shares.after_us = Some(degraded_after_us);
-        self.own_shares.order = Some(policy_config);
+        self.own_shares.degraded_after_us = Some(degraded_after_us);
+        self.own_shares.policy_config = Some(policy_config);
     }
 
     /// Sets the mode that applies to a pool while the node cannot reach a majority.
@@ -151,7 +152,7 @@ impl LeaseHolder {
         let rules = self.rules;
         let share = self.own_shares.pools.entry(pool).or_default();
         share.permits_from = permits_from;
-        if share.limits != limits || share.permits_to_be.is_some() {
+        if share.limits != limits || share.pending_permit_limit.is_some() {
             share.set_limits(Stamp(discount_drift(now)), limits, rules);
         }
     }
@@ -164,7 +165,7 @@ impl LeaseHolder {
     pub fn prepare_share(&mut self, now: BootTime, pool: PoolId, next: Option<PoolLimits>) -> bool {
         let share = self.own_shares.pools.entry(pool).or_default();
         let permit_limit = next.map_or(Some(0), |next| next.concurrent);
-        share.permits_to_be = permit_limit;
+        share.pending_permit_limit = permit_limit;
         let had = share.limits.map_or(0, |limits| limits.concurrent.unwrap_or(u64::MAX));
         permit_limit.is_none_or(|permit_limit| {
             share.in_use <= permit_limit && (permit_limit >= had || now >= share.permits_from)
@@ -173,7 +174,7 @@ impl LeaseHolder {
 
     /// Sets the versions of the shares that are on this node's disk but not yet acknowledged in the ledger.
     pub fn set_persisted_shares(&mut self, versions: Vec<(PoolId, u64)>) {
-        self.own_shares.kept = versions;
+        self.own_shares.persisted = versions;
     }
 
     /// Returns the mode that applies to a pool while the node cannot reach a majority.
@@ -184,12 +185,14 @@ impl LeaseHolder {
     /// Returns whether the node has had neither a lease nor a reply for long enough that degraded modes are in effect.
     pub fn is_partitioned(&self, now: BootTime) -> bool {
         let since = self.unanswered_since.map(|since| since.max(self.lease_until));
-        since.zip(self.own_shares.after_us).is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
+        since
+            .zip(self.own_shares.degraded_after_us)
+            .is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
     }
 
     /// Returns the number of requests that were served from shares, and the number served without limits.
     pub fn served_without_lease(&self) -> (u64, u64) {
-        (self.own_shares.from_shares, self.own_shares.without_limits)
+        (self.own_shares.served_from_shares, self.own_shares.served_without_limits)
     }
 
     /// Returns whether waiting is pointless, because the node is cut off and cannot admit the request itself.
@@ -243,13 +246,13 @@ impl LeaseHolder {
         let mut ordered: Vec<_> = candidates
             .map(|(id, waiting)| {
                 let priority = waiting.request.priority.0;
-                let waited_us = now.0.saturating_sub(waiting.since.0);
+                let waited_us = now.0.saturating_sub(waiting.queued_at.0);
                 let class = self
                     .own_shares
-                    .order
+                    .policy_config
                     .as_ref()
                     .map_or(usize::from(priority), |config| config.aged_class(priority, waited_us));
-                (class, waiting.since, id)
+                (class, waiting.queued_at, id)
             })
             .collect();
         ordered.sort_unstable();
@@ -267,27 +270,27 @@ impl LeaseHolder {
             epoch: Epoch::default(),
             amounts,
             slot,
-            spent: 0,
-            since: now,
+            tokens_spent: 0,
+            issued_at: now,
             seq: None,
-            worst: request.spend,
+            max_usage: request.spend,
             // Tenant quotas are not tracked here. A request with a quota waits for the leader unless the pool has
             // failed open.
-            left: RemainingQuota::default(),
+            remaining_quota: RemainingQuota::default(),
             source,
             send_by: BootTime(now.0 + SEND_TIMEOUT_US),
             replica: None,
-            fills_gaps: request.is_batch(),
+            is_batch: request.is_batch(),
         };
         if is_open {
-            self.own_shares.without_limits += 1;
-            return Some(ticket(Amounts::default(), 0, TicketSource::Nothing));
+            self.own_shares.served_without_limits += 1;
+            return Some(ticket(Amounts::default(), 0, TicketSource::Unlimited));
         }
         if !request.tenants.is_empty() || request.replica.is_some() {
             return None;
         }
         let slot = self.own_shares.pools.get_mut(&request.pool)?.take(now, cost, self.rules)?;
-        self.own_shares.from_shares += 1;
+        self.own_shares.served_from_shares += 1;
         Some(ticket(cost, slot, TicketSource::Share))
     }
 

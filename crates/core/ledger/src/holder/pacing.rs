@@ -19,7 +19,7 @@ const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SentMessage {
     pub(super) number: u64,
-    pub(super) at: BootTime,
+    pub(super) sent_at: BootTime,
     /// Whether the leader can delay this message. If so, an urgent message does not wait for its reply.
     pub(super) deferrable: bool,
 }
@@ -52,21 +52,21 @@ impl LeaseHolder {
     pub(super) fn earliest_send_time(&self, now: BootTime) -> BootTime {
         match self.in_flight {
             None => now,
-            Some(sent) if !self.urgent => BootTime(sent.at.0 + REPLY_TIMEOUT_US),
+            Some(sent) if !self.urgent => BootTime(sent.sent_at.0 + REPLY_TIMEOUT_US),
             Some(sent) if sent.deferrable => now,
-            Some(sent) => BootTime(sent.at.0 + self.overtakes_after_us(sent).unwrap_or(REPLY_TIMEOUT_US)),
+            Some(sent) => BootTime(sent.sent_at.0 + self.overtakes_after_us(sent).unwrap_or(REPLY_TIMEOUT_US)),
         }
     }
 
     /// Returns whether a message sent now only adds to the ones in flight, instead of replacing them.
     pub(super) fn is_overtaking(&self, now: BootTime) -> bool {
-        self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.at.0 + REPLY_TIMEOUT_US)
+        self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.sent_at.0 + REPLY_TIMEOUT_US)
     }
 
     /// Returns the delay after which a message can overtake `sent`. Returns `None` if the leader is unresponsive, so
     /// that the last message times out and everything is sent again.
     fn overtakes_after_us(&self, sent: SentMessage) -> Option<u64> {
-        let is_responsive = self.unanswered_since.is_none_or(|since| sent.at.0 < since.0 + 2 * REPLY_TIMEOUT_US);
+        let is_responsive = self.unanswered_since.is_none_or(|since| sent.sent_at.0 < since.0 + 2 * REPLY_TIMEOUT_US);
         self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_TIMEOUT_US))
     }
 }

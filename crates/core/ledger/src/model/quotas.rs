@@ -33,9 +33,9 @@ impl QuotaLimit {
 /// compared for every request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quotas {
-    most: [u64; KIND_COUNT],
+    limits: [u64; KIND_COUNT],
     /// A bit set of the quotas that are configured.
-    there: u16,
+    configured: u16,
     /// A bit set of the quotas that only warn.
     soft: u16,
 }
@@ -44,23 +44,23 @@ impl Quotas {
     /// Returns the quota of the given type, if it is configured.
     pub fn get(&self, kind: QuotaKind) -> Option<QuotaLimit> {
         let bit = 1 << kind.number();
-        (self.there & bit > 0)
-            .then(|| QuotaLimit { most: self.most[usize::from(kind.number())], soft: self.soft & bit > 0 })
+        (self.configured & bit > 0)
+            .then(|| QuotaLimit { most: self.limits[usize::from(kind.number())], soft: self.soft & bit > 0 })
     }
 
     /// Returns a copy in which the quota of the given type is replaced by `limit`.
     #[must_use]
     pub fn with(mut self, kind: QuotaKind, limit: Option<QuotaLimit>) -> Self {
         let bit = 1 << kind.number();
-        self.most[usize::from(kind.number())] = limit.map_or(0, |limit| limit.most);
-        self.there = if limit.is_some() { self.there | bit } else { self.there & !bit };
+        self.limits[usize::from(kind.number())] = limit.map_or(0, |limit| limit.most);
+        self.configured = if limit.is_some() { self.configured | bit } else { self.configured & !bit };
         self.soft = if limit.is_some_and(|limit| limit.soft) { self.soft | bit } else { self.soft & !bit };
         self
     }
 
     /// Returns an iterator over the configured quotas.
     pub fn iter(&self) -> impl Iterator<Item = (QuotaKind, QuotaLimit)> + '_ {
-        let mut remaining_bits = self.there;
+        let mut remaining_bits = self.configured;
         std::iter::from_fn(move || {
             let kind = *QuotaKind::ALL.get(remaining_bits.trailing_zeros() as usize)?;
             remaining_bits &= remaining_bits - 1;
@@ -74,7 +74,7 @@ impl Quotas {
 impl Serialize for Quotas {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let kinds = if serializer.is_human_readable() {
-            let last = (u16::BITS - self.there.leading_zeros()) as usize;
+            let last = (u16::BITS - self.configured.leading_zeros()) as usize;
             SHOWN_KIND_COUNTS.into_iter().find(|&kinds| kinds >= last).unwrap_or(KIND_COUNT)
         } else {
             kind_count()

@@ -31,14 +31,14 @@ pub struct PoolTerms {
     pub limits: PoolLimits,
     /// Whether each rate is limited only by the provider. A request that is larger than such a bucket takes the whole
     /// bucket, and the provider decides whether the request is too large.
-    pub by_provider: ByRate<bool>,
+    pub limited_by_provider: ByRate<bool>,
     /// Whether a full bucket admits a request that is larger than the burst size (rule t).
-    pub large_requests_go: bool,
+    pub admits_above_burst: bool,
 }
 
 impl From<PoolLimits> for PoolTerms {
     fn from(limits: PoolLimits) -> Self {
-        Self { limits, by_provider: [false; 4], large_requests_go: false }
+        Self { limits, limited_by_provider: [false; 4], admits_above_burst: false }
     }
 }
 
@@ -46,7 +46,7 @@ impl PoolTerms {
     /// Returns the units that a request consumes from each configured limit.
     pub fn cost(&self, spend: Spend) -> Amounts {
         let mut rates = spend.rates(1);
-        for ((units, limit), by_provider) in rates.iter_mut().zip(self.limits.rates()).zip(self.by_provider) {
+        for ((units, limit), by_provider) in rates.iter_mut().zip(self.limits.rates()).zip(self.limited_by_provider) {
             *units = match limit {
                 None => 0,
                 Some(BucketLimit { burst, .. }) if by_provider => (*units).min(burst.max(1)),
@@ -68,7 +68,7 @@ impl PoolTerms {
         let limits = self.limits.rates();
         let costs = self.cost(spend).rates();
         let too_many = |kind: usize| {
-            let max = limits[kind].map(|limit| if self.large_requests_go { limit.request_max() } else { limit.burst });
+            let max = limits[kind].map(|limit| if self.admits_above_burst { limit.request_max() } else { limit.burst });
             Some((Dimension::RATES[kind], max.filter(|&max| costs[kind] > max)?))
         };
         let none_at_once = self.limits.concurrent.filter(|&limit| limit == 0).map(|_| (Dimension::Concurrent, 0));
@@ -85,7 +85,7 @@ mod tests {
     fn a_request_may_use_at_most_the_refill_of_a_minute_or_a_longer_window() {
         let never = |limit: BucketLimit, tokens| {
             let limits = PoolLimits { tokens: Some(limit), ..PoolLimits::default() };
-            PoolTerms { large_requests_go: true, ..limits.into() }.exceeded_limit(Spend::tokens(tokens))
+            PoolTerms { admits_above_burst: true, ..limits.into() }.exceeded_limit(Spend::tokens(tokens))
         };
         for (rate, burst, most) in [
             (Rate::per_min(30_000), 2_000, 30_000),
@@ -109,7 +109,7 @@ mod tests {
         let limit = |burst| Some(BucketLimit { rate: Rate::per_sec(1), burst });
         let limits = PoolLimits { input_tokens: limit(50), output_tokens: limit(5), ..PoolLimits::default() };
         let spend = Spend { output_tokens: 20, ..Spend::tokens(120) };
-        let cost = |by_provider| PoolTerms { by_provider, ..limits.into() }.cost(spend);
+        let cost = |by_provider| PoolTerms { limited_by_provider: by_provider, ..limits.into() }.cost(spend);
         assert_eq!(cost([false; 4]), Amounts::new([0, 0, 100, 20], 0));
         assert_eq!(cost([false, false, true, false]), Amounts::new([0, 0, 50, 20], 0));
         let all = PoolLimits { tokens: limit(1), requests: limit(1), concurrent: Some(1), ..limits };

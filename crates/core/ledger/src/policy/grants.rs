@@ -26,20 +26,20 @@ struct PoolForecast {
     terms: PoolTerms,
     usable: bool,
     /// The provider's backoff state.
-    rest: BackoffState,
+    backoff: BackoffState,
     /// Each node's rate and permit balances after the messages processed so far.
-    known: BTreeMap<NodeId, (ByRate<Balance>, Balance)>,
+    node_balances: BTreeMap<NodeId, (ByRate<Balance>, Balance)>,
 }
 
 /// The backoff state of a pool's provider.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BackoffState {
     /// There is no backoff, so any request can be sent.
-    None,
+    Inactive,
     /// The backoff has ended, and a single request can be sent before all others.
-    First,
+    ProbeOnly,
     /// No request can be sent.
-    All,
+    Active,
 }
 
 impl PoolForecast {
@@ -57,12 +57,12 @@ impl PoolForecast {
             in_slices: batch_requests::leased_units(pool),
             terms: pool.terms(rules),
             usable: pool.frozen.is_none(),
-            rest: match (pool.backoff_until(stamp, rules), pool.is_backing_off()) {
-                (Some(_), _) => BackoffState::All,
-                (None, true) if pool.is_awaiting_probe() => BackoffState::First,
-                _ => BackoffState::None,
+            backoff: match (pool.backoff_until(stamp, rules), pool.is_backing_off()) {
+                (Some(_), _) => BackoffState::Active,
+                (None, true) if pool.is_awaiting_probe() => BackoffState::ProbeOnly,
+                _ => BackoffState::Inactive,
             },
-            known: BTreeMap::new(),
+            node_balances: BTreeMap::new(),
         }
     }
 
@@ -102,19 +102,19 @@ impl<'a> Forecast<'a> {
     pub(super) fn add_returned(&mut self, contact: &NodeMessage) {
         let state = self.state;
         // An expired lease cannot return anything (rule d).
-        if state.lease_id(contact.who.node) != Some(contact.who) {
+        if state.lease_id(contact.lease_id.node) != Some(contact.lease_id) {
             return;
         }
         for report in &contact.report.pools {
             let (Some(pool), Some(row)) = (self.pool(report.pool), state.pools.get(&report.pool)) else {
                 continue;
             };
-            let Some(lease) = row.leases.get(&contact.who.node) else { continue };
-            if lease.incarnation != contact.who.incarnation || lease.permits_unsettled {
+            let Some(lease) = row.leases.get(&contact.lease_id.node) else { continue };
+            if lease.incarnation != contact.lease_id.incarnation || lease.permits_unsettled {
                 continue;
             }
             // Messages can be duplicated or reordered, so make sure that each unit is returned only once.
-            let known = pool.known.entry(contact.who.node);
+            let known = pool.node_balances.entry(contact.lease_id.node);
             let (rates, permits) = known.or_insert_with(|| (lease.rates(), lease.permits));
             let mut spent = [0; 4];
             let mut returned = [0; 4];
@@ -147,11 +147,11 @@ impl<'a> Forecast<'a> {
         let rules = self.state.active_rules();
         let Some(pool) = self.pool(id) else { return false };
         let cost = pool.terms.cost(spend);
-        let fits = pool.usable && pool.rest != BackoffState::All && pool.can_admit(cost, rules);
+        let fits = pool.usable && pool.backoff != BackoffState::Active && pool.can_admit(cost, rules);
         if fits {
             pool.take(cost);
-            if pool.rest == BackoffState::First {
-                pool.rest = BackoffState::All;
+            if pool.backoff == BackoffState::ProbeOnly {
+                pool.backoff = BackoffState::Active;
             }
         }
         fits

@@ -95,52 +95,52 @@ pub struct Policy {
     queues: Queues,
     peers: BTreeMap<NodeId, Peer>,
     /// The messages for the next round, with their arrival times. Renewals are held here to be batched.
-    gathered: Vec<(BootTime, NodeMessage)>,
+    pending_messages: Vec<(BootTime, NodeMessage)>,
     queued_demand: BTreeMap<Scope, CallerAmounts>,
     recalls: Recalls,
     permit_checks: PermitChecks,
-    checkpoint: BootTime,
+    last_checkpoint: BootTime,
     inversion_us_max: u64,
 }
 
 #[derive(Debug)]
 struct Peer {
-    who: LeaseId,
+    lease_id: LeaseId,
     last_contact: BootTime,
     /// The number of the node's newest message. Anything that a late, older message requests was either repeated in
     /// this message or already decided.
-    number: u64,
+    last_message_number: u64,
     /// The quota windows according to the node's wall clock.
     windows: Windows,
     /// The pools that were contended according to the last reply to the node.
     contended: BTreeSet<PoolId>,
     /// The number of the newest recall that the node has processed.
-    recalled: u64,
+    last_recall: u64,
     /// The node's recently rejected requests, which it can resend until it receives the rejection.
     ///
     /// A resent request is rejected again even if capacity is now available, because a grant would reserve units for a
     /// request that is no longer waiting.
-    refused: BTreeMap<u64, (BootTime, LeaderDecision)>,
+    rejections: BTreeMap<u64, (BootTime, LeaderDecision)>,
 }
 
 impl Peer {
     fn new(lease_id: LeaseId, last_contact: BootTime) -> Self {
         let windows = Windows::default();
         Self {
-            who: lease_id,
+            lease_id,
             last_contact,
-            number: 0,
+            last_message_number: 0,
             windows,
             contended: BTreeSet::new(),
-            recalled: 0,
-            refused: BTreeMap::new(),
+            last_recall: 0,
+            rejections: BTreeMap::new(),
         }
     }
 
     /// Drops the rejections that no message in flight can still refer to. The first entries are the oldest.
     fn prune_rejections(&mut self, now: BootTime) {
-        while self.refused.first_key_value().is_some_and(|(_, (rejected_at, _))| now.0 > rejected_at.0 + LEASE_US) {
-            self.refused.pop_first();
+        while self.rejections.first_key_value().is_some_and(|(_, (rejected_at, _))| now.0 > rejected_at.0 + LEASE_US) {
+            self.rejections.pop_first();
         }
     }
 }
@@ -151,29 +151,29 @@ pub struct Plan {
     /// The operations to propose. More operations can be appended, and their outcomes then come last.
     pub ops: Vec<Op>,
     contacts: Vec<ReceivedMessage>,
-    reserves: Vec<(usize, LeaseId, Waiter)>,
+    reservations: Vec<(usize, LeaseId, Waiter)>,
     /// The requests that entered or re-entered a queue in this round.
     new_requests: Vec<(PoolId, NodeId, u64)>,
     /// The rejections to repeat for requests that were resent.
-    repeated_refusals: Vec<(NodeId, u64, LeaderDecision)>,
+    repeated_rejections: Vec<(NodeId, u64, LeaderDecision)>,
     /// The pools to include in the reply to each node.
-    touched: BTreeSet<(NodeId, PoolId)>,
+    reply_pools: BTreeSet<(NodeId, PoolId)>,
     /// The caller slices that nodes requested. `lends` lists the slices that are proposed.
-    slices: Vec<(LeaseId, CallerSliceRequest)>,
+    slice_requests: Vec<(LeaseId, CallerSliceRequest)>,
     lends: Vec<(usize, LeaseId, u64)>,
     /// The requests on replicas whose completion is reported in this round.
-    ended: BTreeSet<RequestKey>,
+    ended_placements: BTreeSet<RequestKey>,
     /// Requests whose permit check of a scope completed in this round.
-    checked: BTreeSet<(NodeId, u64, Scope)>,
-    planned: BootTime,
+    permit_checked: BTreeSet<(NodeId, u64, Scope)>,
+    planned_at: BootTime,
 }
 
 #[derive(Debug)]
 struct ReceivedMessage {
-    op: usize,
-    who: LeaseId,
+    op_index: usize,
+    lease_id: LeaseId,
     number: u64,
-    sent: BootTime,
+    sent_at: BootTime,
 }
 
 impl Policy {
@@ -184,11 +184,11 @@ impl Policy {
             term: 0,
             queues: Queues::default(),
             peers: BTreeMap::new(),
-            gathered: Vec::new(),
+            pending_messages: Vec::new(),
             queued_demand: BTreeMap::new(),
             recalls: Recalls::default(),
             permit_checks: PermitChecks::default(),
-            checkpoint: BootTime(0),
+            last_checkpoint: BootTime(0),
             inversion_us_max: 0,
         }
     }
@@ -197,19 +197,19 @@ impl Policy {
     pub fn start_term(&mut self, term: u64, now: BootTime) {
         let inversion_us_max = self.inversion_us_max;
         let recalls = Recalls::for_term(term);
-        *self = Self { term, checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
+        *self = Self { term, last_checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
     }
 
     /// Plans one round from the pending messages. The plan contains the operations for one log entry, in the order in
     /// which they are applied.
     pub fn plan(&mut self, now: BootTime, stamp: Stamp, state: &State, contacts: Vec<NodeMessage>) -> Plan {
-        let mut plan = Plan { planned: now, ..Plan::default() };
+        let mut plan = Plan { planned_at: now, ..Plan::default() };
         let mut forecast = grants::Forecast::new(state, stamp);
 
         // Process the messages first, so that the capacity they return can be granted again in the same entry.
         let mut lease_requests = Vec::new();
         for contact in self.batch_messages(now, contacts) {
-            lease_requests.extend(contact.lease_requests.iter().map(|request| (contact.who, *request)));
+            lease_requests.extend(contact.lease_requests.iter().map(|request| (contact.lease_id, *request)));
             forecast.add_returned(&contact);
             self.receive(now, state, contact, &mut plan);
         }
@@ -225,8 +225,8 @@ impl Policy {
         self.grant(&mut plan, &mut forecast, lease_requests);
         self.lend(&mut plan, stamp, state);
 
-        if now.0 >= self.checkpoint.0 + CHECKPOINT_US {
-            self.checkpoint = now;
+        if now.0 >= self.last_checkpoint.0 + CHECKPOINT_US {
+            self.last_checkpoint = now;
             plan.ops.push(Op::Checkpoint);
             self.recalls.clear();
         }
@@ -236,27 +236,27 @@ impl Policy {
     /// Proposes reservations for the requests at the head of each queue, while the forecast covers them.
     fn serve_queues(&mut self, now: BootTime, state: &State, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
         // Caller slices are also reservations, so keep up to half of the entry for them.
-        let reserves_max = RESERVES_MAX - plan.slices.len().min(RESERVES_MAX / 2);
-        let Queues { by_pool, places, .. } = &mut self.queues;
+        let reserves_max = RESERVES_MAX - plan.slice_requests.len().min(RESERVES_MAX / 2);
+        let Queues { by_pool, pool_by_request: places, .. } = &mut self.queues;
         for (&pool, queue) in by_pool {
             queue.age(now, &self.config);
-            if let Some(placer) = Placer::new(state, pool, &plan.ended) {
-                let max_requests = reserves_max.saturating_sub(plan.reserves.len());
+            if let Some(placer) = Placer::new(state, pool, &plan.ended_placements) {
+                let max_requests = reserves_max.saturating_sub(plan.reservations.len());
                 for (waiter, replica) in placer.serve(queue, (now, &self.config), forecast, max_requests) {
                     places.remove(&(waiter.node, waiter.seq));
-                    plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, Some(replica));
+                    plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.lease_id), waiter, Some(replica));
                 }
             }
             // If the head does not fit, capacity accumulates for it. All requests behind it wait, however small they
             // are.
             while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
                 let is_held_back = forecast.should_defer(&head.request);
-                if plan.reserves.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
+                if plan.reservations.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
                     break;
                 }
                 let Some(waiter) = queue.pop(&self.config) else { break };
                 places.remove(&(waiter.node, waiter.seq));
-                plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, None);
+                plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.lease_id), waiter, None);
             }
         }
     }
@@ -288,7 +288,7 @@ impl Policy {
         if let Some(due) = self.permit_checks.next_deadline(now) {
             at(due);
         }
-        if let Some((since, _)) = self.gathered.first() {
+        if let Some((since, _)) = self.pending_messages.first() {
             at(BootTime(since.0 + RENEW_US));
         }
         if let Some(expiry) = state.next_expiry() {
@@ -322,52 +322,54 @@ impl Policy {
     fn batch_messages(&mut self, now: BootTime, contacts: Vec<NodeMessage>) -> Vec<NodeMessage> {
         for contact in contacts {
             // A node's newer message contains everything in its older renewal.
-            self.gathered.retain(|(_, old)| !old.deferrable || old.who != contact.who || old.number >= contact.number);
-            self.gathered.push((now, contact));
+            self.pending_messages
+                .retain(|(_, old)| !old.deferrable || old.lease_id != contact.lease_id || old.number >= contact.number);
+            self.pending_messages.push((now, contact));
         }
-        let has_message = |node| self.gathered.iter().any(|(_, contact)| contact.who.node == node);
-        let is_due = self.gathered.iter().any(|(since, contact)| !contact.deferrable || now.0 >= since.0 + RENEW_US)
-            || self.peers.keys().all(|&node| has_message(node))
-            || self.queues.iter().next().is_some()
-            || self.recalls.has_parked();
-        if is_due { self.gathered.drain(..).map(|(_, contact)| contact).collect() } else { Vec::new() }
+        let has_message = |node| self.pending_messages.iter().any(|(_, contact)| contact.lease_id.node == node);
+        let is_due =
+            self.pending_messages.iter().any(|(since, contact)| !contact.deferrable || now.0 >= since.0 + RENEW_US)
+                || self.peers.keys().all(|&node| has_message(node))
+                || self.queues.iter().next().is_some()
+                || self.recalls.has_parked();
+        if is_due { self.pending_messages.drain(..).map(|(_, contact)| contact).collect() } else { Vec::new() }
     }
 
     /// Processes a node's message by adding its report to the log entry and its waiting requests to the queues.
     fn receive(&mut self, now: BootTime, state: &State, contact: NodeMessage, plan: &mut Plan) {
-        let lease_id = contact.who;
+        let lease_id = contact.lease_id;
         let peer = self.peers.entry(lease_id.node).or_insert_with(|| Peer::new(lease_id, now));
         // The requests of an earlier process are no longer waiting.
-        if lease_id.incarnation > peer.who.incarnation {
+        if lease_id.incarnation > peer.lease_id.incarnation {
             *peer = Peer::new(lease_id, now);
             self.drop_node(lease_id.node);
         }
         let mut is_newest = false;
         if let Some(peer) = self.peers.get_mut(&lease_id.node) {
-            peer.who = peer.who.max(lease_id);
+            peer.lease_id = peer.lease_id.max(lease_id);
             peer.last_contact = now;
             peer.windows = contact.windows;
             peer.prune_rejections(now);
-            is_newest = peer.who == lease_id && contact.number > peer.number;
+            is_newest = peer.lease_id == lease_id && contact.number > peer.last_message_number;
             if is_newest {
-                peer.number = contact.number;
-                peer.recalled = contact.recalled;
+                peer.last_message_number = contact.number;
+                peer.last_recall = contact.last_recall;
             }
         }
         for waiter in self.queues.take_aside(lease_id.node) {
-            self.requeue(Waiter { known_since: now, ..waiter });
+            self.requeue(Waiter { received_at: now, ..waiter });
         }
         for end in &contact.report.ends {
             self.remove_waiter(lease_id.node, end.seq);
-            plan.ended.extend(
+            plan.ended_placements.extend(
                 state.assigned_replica(lease_id, end.seq).map(|_| (lease_id.node, lease_id.incarnation, end.seq)),
             );
         }
         for pool in &contact.report.pools {
-            plan.touched.insert((lease_id.node, pool.pool));
+            plan.reply_pools.insert((lease_id.node, pool.pool));
         }
         for request in &contact.lease_requests {
-            plan.touched.insert((lease_id.node, request.pool));
+            plan.reply_pools.insert((lease_id.node, request.pool));
         }
         // An old message could re-add requests that have since left. Its report is still safe to apply, because
         // counters only grow.
@@ -375,13 +377,13 @@ impl Policy {
             for request in contact.queued {
                 self.enqueue(now, state, lease_id.node, request, plan);
             }
-            plan.slices.extend(contact.slices.into_iter().map(|slice| (lease_id, slice)));
+            plan.slice_requests.extend(contact.slice_requests.into_iter().map(|slice| (lease_id, slice)));
         }
         plan.contacts.push(ReceivedMessage {
-            op: plan.ops.len(),
-            who: lease_id,
+            op_index: plan.ops.len(),
+            lease_id,
             number: contact.number,
-            sent: contact.sent,
+            sent_at: contact.sent_at,
         });
         plan.ops.push(Op::Contact { who: lease_id, report: contact.report });
     }
@@ -399,22 +401,23 @@ impl Policy {
         // The node missed this grant, so the reply repeats it. Queuing the request would count it toward its limits
         // twice.
         if state.node(node).is_some_and(|row| row.open.contains_key(&seq)) {
-            plan.touched.insert((node, request.pool));
+            plan.reply_pools.insert((node, request.pool));
             return;
         }
-        if let Some((_, rejection)) = self.peers.get(&node).and_then(|peer| peer.refused.get(&seq)) {
-            plan.repeated_refusals.push((node, seq, rejection.clone()));
+        if let Some((_, rejection)) = self.peers.get(&node).and_then(|peer| peer.rejections.get(&seq)) {
+            plan.repeated_rejections.push((node, seq, rejection.clone()));
             return;
         }
         for limits in batch_requests::demand_tenants(&request) {
             let queued_demand = self.queued_demand.entry(limits.scope).or_default();
             *queued_demand = queued_demand.saturating_add(CallerAmounts::request(request.spend));
         }
-        plan.touched.insert((node, request.pool));
+        plan.reply_pools.insert((node, request.pool));
         let since = BootTime(now.0.saturating_sub(waited_us));
         let class = self.config.aged_class(request.priority.0, waited_us);
-        let waiter = Waiter { node, seq, request, since, known_since: now, class, position: None, passed_since: None };
-        if let Some(scope) = self.limit_in_check(state, &waiter.request) {
+        let waiter =
+            Waiter { node, seq, request, since, received_at: now, class, position: None, yielding_since: None };
+        if let Some(scope) = self.scope_under_permit_check(state, &waiter.request) {
             self.permit_checks.park(scope, waiter);
             return;
         }
@@ -476,7 +479,7 @@ impl Policy {
 impl Plan {
     fn reserve(&mut self, lease_id: Option<LeaseId>, waiter: Waiter, replica: Option<ReplicaId>) {
         let Some(lease_id) = lease_id else { return };
-        self.touched.insert((waiter.node, waiter.request.pool));
+        self.reply_pools.insert((waiter.node, waiter.request.pool));
         let Request { pool, spend, ref tenants, .. } = waiter.request;
         let seq = waiter.seq;
         let tenants = tenants.clone();
@@ -484,7 +487,7 @@ impl Plan {
             Some((replica, need)) => Op::Place { who: lease_id, seq, pool, spend, tenants, replica, need },
             None => Op::Reserve { who: lease_id, seq, pool, spend, tenants },
         };
-        self.reserves.push((self.ops.len(), lease_id, waiter));
+        self.reservations.push((self.ops.len(), lease_id, waiter));
         self.ops.push(op);
     }
 }

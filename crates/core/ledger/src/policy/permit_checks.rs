@@ -38,7 +38,7 @@ struct Check {
     scope: Scope,
     requests: Vec<(NodeId, u64)>,
     /// The recall number that nodes have to echo.
-    number: u64,
+    recall_number: u64,
     started: BootTime,
     /// The nodes that have not echoed it yet.
     pending: BTreeSet<NodeId>,
@@ -75,7 +75,7 @@ impl PermitChecks {
     /// Returns the recall number that each node has yet to echo.
     pub(super) fn pending(&self) -> BTreeMap<NodeId, u64> {
         // Numbers increase with each check, so a node's last check wins.
-        self.checks.iter().flat_map(|check| check.pending.iter().map(|&node| (node, check.number))).collect()
+        self.checks.iter().flat_map(|check| check.pending.iter().map(|&node| (node, check.recall_number))).collect()
     }
 
     /// Returns when the next check completes without any message.
@@ -90,7 +90,7 @@ impl Policy {
     /// Returns the scope of a limit whose free permits a new request must not take, because parked requests need them.
     /// Otherwise a client could hold two permits, one for a request whose end is still unreported, and a parked request
     /// would be rejected for it.
-    pub(super) fn limit_in_check(&self, state: &State, request: &Request) -> Option<Scope> {
+    pub(super) fn scope_under_permit_check(&self, state: &State, request: &Request) -> Option<Scope> {
         let in_check = |limits: &&TenantLimits| self.permit_checks.counts.contains_key(&limits.scope);
         let mut limits = request.tenants.iter().filter(in_check);
         limits.find(|limits| !self.has_permits_for_all(state, limits)).map(|limits| limits.scope)
@@ -127,7 +127,13 @@ impl Policy {
         }
         for (scope, requests) in by_scope {
             let pending = holders.get(&scope).cloned().unwrap_or_default();
-            checks.checks.push(Check { scope, requests, number: self.recalls.next_number(), started: now, pending });
+            checks.checks.push(Check {
+                scope,
+                requests,
+                recall_number: self.recalls.next_number(),
+                started: now,
+                pending,
+            });
         }
         local
     }
@@ -154,7 +160,8 @@ impl Policy {
     pub(super) fn finish_permit_checks(&mut self, now: BootTime, plan: &mut Plan) {
         for check in &mut self.permit_checks.checks {
             let is_late = now.0 >= check.started.0 + CHECK_TIMEOUT_US;
-            let has_echoed = |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.recalled >= check.number);
+            let has_echoed =
+                |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.last_recall >= check.recall_number);
             check.pending.retain(|node| !is_late && !has_echoed(node));
         }
         let completed: Vec<Check> =
@@ -163,7 +170,7 @@ impl Policy {
             for (node, seq) in check.requests {
                 let Some(waiter) = self.permit_checks.remove(node, seq) else { continue };
                 plan.new_requests.push((waiter.request.pool, node, seq));
-                plan.checked.insert((node, seq, check.scope));
+                plan.permit_checked.insert((node, seq, check.scope));
                 self.requeue(waiter);
             }
         }

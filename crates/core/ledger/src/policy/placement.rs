@@ -24,19 +24,19 @@ const SKIPPED_MAX: usize = 128;
 pub(super) struct Placer<'a> {
     set: &'a ReplicaSet,
     replicas: BTreeMap<ReplicaId, Candidate<'a>>,
-    teams: BTreeMap<Scope, TeamUse>,
+    teams: BTreeMap<Scope, TeamUsage>,
 }
 
 /// A ready replica that requests can be placed on.
 struct Candidate<'a> {
     row: &'a ReplicaRow,
-    room: ReplicaCapacity,
+    capacity: ReplicaCapacity,
     lead: u64,
 }
 
 /// A team's guaranteed share and current usage.
 #[derive(Default)]
-struct TeamUse {
+struct TeamUsage {
     percent: u64,
     running: u64,
     held_tokens: u64,
@@ -44,7 +44,7 @@ struct TeamUse {
 
 /// The placement decision for the next request.
 enum Choice {
-    Go(ReplicaId),
+    Place(ReplicaId),
     /// The request waits for this replica, and other requests can be placed elsewhere in the meantime.
     WaitFor(ReplicaId),
     /// No replica has enough capacity. Capacity accumulates for this request, and all requests behind it wait.
@@ -56,7 +56,7 @@ impl<'a> Placer<'a> {
     /// replica set.
     pub(super) fn new(state: &'a State, pool: PoolId, ended: &BTreeSet<RequestKey>) -> Option<Self> {
         let set = state.replicas.sets.get(&pool)?;
-        let candidate = |row: &'a ReplicaRow| Candidate { row, room: row.capacity(&set.terms), lead: row.lead };
+        let candidate = |row: &'a ReplicaRow| Candidate { row, capacity: row.capacity(&set.terms), lead: row.lead };
         let mut replicas: BTreeMap<_, _> = set.ready().map(|(id, row)| (id, candidate(row))).collect();
         for key in ended {
             let of_pool = state.replicas.placed.get(key).filter(|(placed_pool, _)| *placed_pool == pool);
@@ -66,10 +66,10 @@ impl<'a> Placer<'a> {
                 .placements
                 .get(key)
                 .into_iter()
-                .for_each(|placement| replica.room.remove(placement.held_tokens));
+                .for_each(|placement| replica.capacity.remove(placement.held_tokens));
         }
         let guaranteed = set.guaranteed_percents(state.windows().quarter).into_iter();
-        let teams = guaranteed.map(|(team, percent)| (team, TeamUse { percent, ..TeamUse::default() })).collect();
+        let teams = guaranteed.map(|(team, percent)| (team, TeamUsage { percent, ..TeamUsage::default() })).collect();
         let mut placer = Self { set, replicas, teams };
         if !placer.teams.is_empty() {
             let running = set.ready().flat_map(|(_, row)| &row.placements).filter(|(key, _)| !ended.contains(key));
@@ -98,9 +98,9 @@ impl<'a> Placer<'a> {
             let is_owed = guaranteed.is_some();
             match self.choose(next, &need, now, is_owed || skipped.len() >= SKIPPED_MAX) {
                 Choice::Full => break,
-                Choice::Go(_) if forecast.should_defer(&next.request) => break,
-                Choice::Go(_) if !forecast.take(next.request.pool, next.request.spend) => break,
-                Choice::Go(id) => {
+                Choice::Place(_) if forecast.should_defer(&next.request) => break,
+                Choice::Place(_) if !forecast.take(next.request.pool, next.request.spend) => break,
+                Choice::Place(id) => {
                     self.take(id, &need);
                     self.add_team_usage(need.team, need.tokens());
                     let waiter = if is_owed { queue.remove(node, seq) } else { queue.pop(config) };
@@ -114,7 +114,7 @@ impl<'a> Placer<'a> {
             }
         }
         for waiter in skipped {
-            queue.push(Waiter { passed_since: waiter.passed_since.or(Some(now)), ..waiter });
+            queue.push(Waiter { yielding_since: waiter.yielding_since.or(Some(now)), ..waiter });
         }
         served
     }
@@ -125,7 +125,7 @@ impl<'a> Placer<'a> {
         if self.teams.is_empty() {
             return None;
         }
-        let capacities = || self.replicas.values().map(|replica| replica.room);
+        let capacities = || self.replicas.values().map(|replica| replica.capacity);
         let slots: u64 = capacities().map(|capacity| capacity.slots).sum();
         let kv_tokens: Option<u64> = capacities().map(|capacity| capacity.kv_tokens).sum();
         let below = self.teams.iter().filter_map(|(&team, used)| {
@@ -145,21 +145,21 @@ impl<'a> Placer<'a> {
             let uncached = need.prompt_tokens - replica.row.cached_tokens(need);
             // Balance the replicas with conversations that are new to them, because those are the cheapest to move.
             let lead = if need.continues && uncached * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
-            let cost = (uncached.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, uncached);
-            let best = if replica.room.can_admit(need.tokens()) { &mut free } else { &mut full };
+            let cost = (uncached.saturating_add(replica.capacity.running * RUNNING_TOKENS + lead), id, uncached);
+            let best = if replica.capacity.can_admit(need.tokens()) { &mut free } else { &mut full };
             *best = Some(best.map_or(cost, |known: (u64, ReplicaId, u64)| known.min(cost)));
         }
         let Some((cost, id, uncached)) = free else { return Choice::Full };
         let Some((_, warm, warm_uncached)) = full.filter(|&(warm_cost, ..)| warm_cost < cost && !goes_first) else {
-            return Choice::Go(id);
+            return Choice::Place(id);
         };
         // Reprocessing a prompt also delays the replica's other requests. The lower this request's priority, the more
         // their delay counts.
-        let others = self.replicas[&id].room.running * u64::from(waiter.request.priority.0.min(8)) / 8;
+        let others = self.replicas[&id].capacity.running * u64::from(waiter.request.priority.0.min(8)) / 8;
         let saved_us = self.set.terms.prefill_us(uncached.saturating_sub(warm_uncached)).saturating_mul(1 + others);
-        let passed_us = waiter.passed_since.map_or(0, |since| now.0.saturating_sub(since.0));
-        let wait_us = passed_us.saturating_add(self.wait_us(self.replicas[&warm].room, need));
-        if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Go(id) }
+        let passed_us = waiter.yielding_since.map_or(0, |since| now.0.saturating_sub(since.0));
+        let wait_us = passed_us.saturating_add(self.wait_us(self.replicas[&warm].capacity, need));
+        if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Place(id) }
     }
 
     /// Estimates the time until enough requests complete on a full replica.
@@ -176,7 +176,7 @@ impl<'a> Placer<'a> {
 
     fn take(&mut self, id: ReplicaId, need: &ReplicaNeed) {
         let Some(replica) = self.replicas.get_mut(&id) else { return };
-        replica.room.add(need.tokens());
+        replica.capacity.add(need.tokens());
         replica.lead += need.tokens().saturating_sub(replica.row.cached_tokens(need));
     }
 

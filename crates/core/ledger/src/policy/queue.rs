@@ -32,13 +32,13 @@ pub(super) struct Waiter {
     pub(super) request: Request,
     pub(super) since: BootTime,
     /// The time at which the leader received the request.
-    pub(super) known_since: BootTime,
+    pub(super) received_at: BootTime,
     /// The request's effective priority, including aging.
     pub(super) class: usize,
     /// The request's 1-based queue position on arrival, or `None` if it is not known yet.
     pub(super) position: Option<u32>,
     /// The time since which the request has let others pass, while waiting for the replica that has its prompt cached.
-    pub(super) passed_since: Option<BootTime>,
+    pub(super) yielding_since: Option<BootTime>,
 }
 
 impl Waiter {
@@ -60,11 +60,11 @@ pub(super) struct Queue {
     /// The requests by node and sequence number. They are boxed so that tree updates move little data.
     waiters: BTreeMap<(NodeId, u64), Box<Waiter>>,
     /// The requests that need a replica, ordered by team and then by queue order.
-    of_teams: BTreeSet<(Scope, usize, QueuePosition)>,
+    by_team: BTreeSet<(Scope, usize, QueuePosition)>,
     /// The virtual time for fair queuing among priorities.
     virtual_now: u64,
     /// The time at which the requests were last checked for aging.
-    aged: BootTime,
+    last_aged_at: BootTime,
 }
 
 #[derive(Debug, Default)]
@@ -74,16 +74,16 @@ struct PriorityClass {
     order: BTreeSet<(u64, QueuePosition)>,
     /// The idle tenants by start tag. Each is kept until virtual time reaches its tag, so that it cannot return with a
     /// fresh tag.
-    resting: BTreeSet<(u64, Option<Scope>)>,
+    idle_tenants: BTreeSet<(u64, Option<Scope>)>,
     length: usize,
     /// A bit set of the original priorities of all requests that have been in this class since it was last empty.
-    owns: u64,
+    original_priorities: u64,
     /// The units of each rate limit that the waiting requests need in total.
-    waiting: ByRate<u64>,
+    queued_units: ByRate<u64>,
     /// The virtual time for fair queuing among this class's tenants.
     virtual_now: u64,
     /// The start tag of this class's next request, for fair queuing among priorities.
-    finish: u64,
+    next_start_tag: u64,
 }
 
 #[derive(Debug)]
@@ -92,14 +92,14 @@ struct TenantQueue {
     waiters: BTreeMap<QueuePosition, u8>,
     /// The start tag of the tenant's next request. It is never before the class's `virtual_now` while the tenant has
     /// waiting requests.
-    start: u64,
+    start_tag: u64,
 }
 
 impl Queue {
     pub(super) fn new(levels: u8) -> Self {
         // The last class is for batch requests.
         let classes = (0..=levels.max(1)).map(|_| PriorityClass::default()).collect();
-        Self { classes, waiters: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: BootTime(0) }
+        Self { classes, waiters: BTreeMap::new(), by_team: BTreeSet::new(), virtual_now: 0, last_aged_at: BootTime(0) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -120,7 +120,7 @@ impl Queue {
     pub(super) fn push(&mut self, mut waiter: Waiter) {
         waiter.class = waiter.class.min(self.classes.len() - 1);
         self.remove(waiter.node, waiter.seq);
-        self.of_teams.extend(waiter.team().map(|team| (team, waiter.class, waiter.position())));
+        self.by_team.extend(waiter.team().map(|team| (team, waiter.class, waiter.position())));
         self.classes[waiter.class].add(&waiter);
         self.waiters.insert((waiter.node, waiter.seq), Box::new(waiter));
     }
@@ -134,7 +134,7 @@ impl Queue {
         let waiter = *self.waiters.remove(&(node, seq))?;
         self.classes[waiter.class].take(&waiter, served);
         if let Some(team) = waiter.team() {
-            self.of_teams.remove(&(team, waiter.class, waiter.position()));
+            self.by_team.remove(&(team, waiter.class, waiter.position()));
         }
         Some(waiter)
     }
@@ -144,8 +144,8 @@ impl Queue {
         let Some(waiter) = self.waiters.get_mut(&(node, seq)).filter(|waiter| class < waiter.class) else { return };
         self.classes[waiter.class].take(waiter, None);
         if let Some(team) = waiter.team() {
-            self.of_teams.remove(&(team, waiter.class, waiter.position()));
-            self.of_teams.insert((team, class, waiter.position()));
+            self.by_team.remove(&(team, waiter.class, waiter.position()));
+            self.by_team.insert((team, class, waiter.position()));
         }
         waiter.class = class;
         self.classes[class].add(waiter);
@@ -153,7 +153,7 @@ impl Queue {
 
     /// Returns the team's highest-priority request that is waiting for a replica.
     pub(super) fn first_of_team(&self, team: Scope) -> Option<&Waiter> {
-        let &(found_team, _, (_, node, seq)) = self.of_teams.range((team, 0, QueuePosition::default())..).next()?;
+        let &(found_team, _, (_, node, seq)) = self.by_team.range((team, 0, QueuePosition::default())..).next()?;
         self.get(node, seq).filter(|_| found_team == team)
     }
 
@@ -175,9 +175,9 @@ impl Queue {
         // Advance the class's start tag by the request's weight divided by the class's share. Under `Hybrid`, priority
         // 0 is always served first, so it has no share and does not affect the order of the other classes.
         if (config.discipline != Discipline::Hybrid || index > 0) && index < usize::from(config.levels.max(1)) {
-            let start = self.virtual_now.max(class.finish);
+            let start = self.virtual_now.max(class.next_start_tag);
             self.virtual_now = start;
-            class.finish = start.saturating_add(weight / config.class_weight(index));
+            class.next_start_tag = start.saturating_add(weight / config.class_weight(index));
         }
         self.take(node, seq, Some(weight))
     }
@@ -187,7 +187,7 @@ impl Queue {
         self.classes
             .iter()
             .take(usize::from(priority))
-            .filter(|class| class.length > 0 && class.owns.trailing_zeros() < u32::from(priority))
+            .filter(|class| class.length > 0 && class.original_priorities.trailing_zeros() < u32::from(priority))
             .flat_map(|class| class.tenants.values())
             .any(|queue| queue.waiters.values().next().is_some_and(|&original_priority| original_priority < priority))
     }
@@ -198,12 +198,12 @@ impl Queue {
         let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
         let tenants = waiting.flat_map(|class| class.tenants.values());
         let firsts = tenants.filter_map(|queue| queue.first().and_then(|(_, node, seq)| self.get(node, seq)));
-        firsts.map(|waiter| waiter.known_since).min()
+        firsts.map(|waiter| waiter.received_at).min()
     }
 
     /// Returns the queued units for each rate limit and priority class.
     pub(super) fn queued_units(&self) -> ByRate<Vec<u64>> {
-        std::array::from_fn(|kind| self.levels().iter().map(|class| class.waiting[kind]).collect())
+        std::array::from_fn(|kind| self.levels().iter().map(|class| class.queued_units[kind]).collect())
     }
 
     /// Returns all priority classes except the batch class.
@@ -213,10 +213,10 @@ impl Queue {
 
     /// Ages the waiting requests by one priority level per aging interval. No request ages into priority 0.
     pub(super) fn age(&mut self, now: BootTime, config: &Config) {
-        if config.aging_us == 0 || now.0 < self.aged.0 + AGING_INTERVAL_US {
+        if config.aging_us == 0 || now.0 < self.last_aged_at.0 + AGING_INTERVAL_US {
             return;
         }
-        self.aged = now;
+        self.last_aged_at = now;
         // Check more than each tenant's first request, because a later request with a higher original priority can be
         // due sooner. Requests never age out of the two highest classes.
         let mut overdue = Vec::new();
@@ -253,12 +253,12 @@ impl Queue {
                             (since, node, seq),
                         )));
                     }
-                    if settled == waiting.owns {
+                    if settled == waiting.original_priorities {
                         break;
                     }
                 }
                 // Most of a long queue is in this class, and scanning the rest of it would change nothing.
-                if class <= TOP_AGED_CLASS && at_end == waiting.owns {
+                if class <= TOP_AGED_CLASS && at_end == waiting.original_priorities {
                     break;
                 }
             }
@@ -289,7 +289,7 @@ impl Queue {
         if strict {
             return Some(first);
         }
-        let start = |class: &PriorityClass| self.virtual_now.max(class.finish);
+        let start = |class: &PriorityClass| self.virtual_now.max(class.next_start_tag);
         let mut best = waiting.next()?;
         for (index, class) in waiting {
             if start(class) < start(best.1) {
@@ -307,7 +307,7 @@ fn priority_bit(priority: u8) -> u64 {
 impl PriorityClass {
     fn update_totals(&mut self, waiter: &Waiter, op: fn(u64, u64) -> u64) {
         let units = waiter.request.spend.rates(1);
-        self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = op(*known, units));
+        self.queued_units.iter_mut().zip(units).for_each(|(known, units)| *known = op(*known, units));
     }
 
     /// Returns whether the tenant has a request in this class with the given original priority.
@@ -319,21 +319,22 @@ impl PriorityClass {
         let tenant = waiter.request.tenant;
         let original_priority = waiter.request.priority.0;
         let position = waiter.position();
-        self.owns = priority_bit(original_priority) | if self.length == 0 { 0 } else { self.owns };
+        self.original_priorities =
+            priority_bit(original_priority) | if self.length == 0 { 0 } else { self.original_priorities };
         self.length += 1;
         self.update_totals(waiter, u64::saturating_add);
         // A returning tenant gets no credit for the time that it was idle.
         let queue =
-            self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start: self.virtual_now });
+            self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start_tag: self.virtual_now });
         let first = queue.first();
         queue.waiters.insert(position, original_priority);
         match first {
             Some(first) if first < position => return,
-            Some(first) => _ = self.order.remove(&(queue.start, first)),
-            None if queue.start > self.virtual_now => _ = self.resting.remove(&(queue.start, tenant)),
+            Some(first) => _ = self.order.remove(&(queue.start_tag, first)),
+            None if queue.start_tag > self.virtual_now => _ = self.idle_tenants.remove(&(queue.start_tag, tenant)),
             None => {}
         }
-        self.order.insert((queue.start, position));
+        self.order.insert((queue.start_tag, position));
     }
 
     /// Removes a request. If it was `served`, its weight advances the tenant's start tag, so that tenants that have
@@ -350,13 +351,13 @@ impl PriorityClass {
         if !was_first {
             return;
         }
-        self.order.remove(&(queue.start, position));
+        self.order.remove(&(queue.start_tag, position));
         if let Some(weight) = served {
-            (self.virtual_now, queue.start) = (queue.start, queue.start.saturating_add(weight));
+            (self.virtual_now, queue.start_tag) = (queue.start_tag, queue.start_tag.saturating_add(weight));
         }
         match queue.first() {
-            Some(next) => _ = self.order.insert((queue.start, next)),
-            None if queue.start > self.virtual_now => _ = self.resting.insert((queue.start, tenant)),
+            Some(next) => _ = self.order.insert((queue.start_tag, next)),
+            None if queue.start_tag > self.virtual_now => _ = self.idle_tenants.insert((queue.start_tag, tenant)),
             None => _ = entry.remove(),
         }
         self.prune_idle();
@@ -364,8 +365,8 @@ impl PriorityClass {
 
     /// Drops the idle tenant queues that are equivalent to a newly created queue.
     fn prune_idle(&mut self) {
-        while let Some(&(_, tenant)) = self.resting.first().filter(|(start, _)| *start <= self.virtual_now) {
-            self.resting.pop_first();
+        while let Some(&(_, tenant)) = self.idle_tenants.first().filter(|(start, _)| *start <= self.virtual_now) {
+            self.idle_tenants.pop_first();
             self.tenants.remove(&tenant);
         }
     }
@@ -393,10 +394,10 @@ mod tests {
             seq,
             request,
             since: BootTime(seq),
-            known_since: BootTime(seq),
+            received_at: BootTime(seq),
             class: 0,
             position: None,
-            passed_since: None,
+            yielding_since: None,
         }
     }
 

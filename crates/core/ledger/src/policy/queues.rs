@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 pub(super) struct Queues {
     pub(super) by_pool: BTreeMap<PoolId, Queue>,
     /// The pool of each queued request, keyed by node and sequence number.
-    pub(super) places: BTreeMap<(NodeId, u64), PoolId>,
+    pub(super) pool_by_request: BTreeMap<(NodeId, u64), PoolId>,
     /// The requests of unresponsive nodes. They keep their places, but get no grants until their node sends another
     /// message.
-    aside: BTreeMap<(NodeId, u64), Waiter>,
+    set_aside: BTreeMap<(NodeId, u64), Waiter>,
 }
 
 impl Queues {
@@ -26,26 +26,26 @@ impl Queues {
     }
 
     pub(super) fn contains(&self, node: NodeId, seq: u64) -> bool {
-        self.places.contains_key(&(node, seq)) || self.aside.contains_key(&(node, seq))
+        self.pool_by_request.contains_key(&(node, seq)) || self.set_aside.contains_key(&(node, seq))
     }
 
     /// Adds a request to its pool's queue, creating the queue with `levels` priority levels if necessary.
     pub(super) fn push(&mut self, levels: u8, waiter: Waiter) {
-        self.places.insert((waiter.node, waiter.seq), waiter.request.pool);
+        self.pool_by_request.insert((waiter.node, waiter.seq), waiter.request.pool);
         self.by_pool.entry(waiter.request.pool).or_insert_with(|| Queue::new(levels)).push(waiter);
     }
 
     /// Records the queue position of a request that has just arrived.
     pub(super) fn record_position(&mut self, node: NodeId, seq: u64) {
-        let queue = self.places.get(&(node, seq)).and_then(|pool| self.by_pool.get_mut(pool));
+        let queue = self.pool_by_request.get(&(node, seq)).and_then(|pool| self.by_pool.get_mut(pool));
         queue.into_iter().for_each(|queue| queue.record_position(node, seq));
     }
 
     pub(super) fn remove(&mut self, node: NodeId, seq: u64) -> Option<Waiter> {
-        if let Some(waiter) = self.aside.remove(&(node, seq)) {
+        if let Some(waiter) = self.set_aside.remove(&(node, seq)) {
             return Some(waiter);
         }
-        let pool = self.places.remove(&(node, seq))?;
+        let pool = self.pool_by_request.remove(&(node, seq))?;
         self.by_pool.get_mut(&pool)?.remove(node, seq)
     }
 
@@ -57,16 +57,17 @@ impl Queues {
 
     /// Moves a node's requests out of their queues until `take_aside` retrieves them.
     pub(super) fn set_aside(&mut self, node: NodeId) {
-        let of_it: Vec<u64> = self.places.range((node, 0)..=(node, u64::MAX)).map(|(&(_, seq), _)| seq).collect();
+        let of_it: Vec<u64> =
+            self.pool_by_request.range((node, 0)..=(node, u64::MAX)).map(|(&(_, seq), _)| seq).collect();
         for seq in of_it {
             let waiter = self.remove(node, seq);
-            self.aside.extend(waiter.map(|waiter| ((node, seq), waiter)));
+            self.set_aside.extend(waiter.map(|waiter| ((node, seq), waiter)));
         }
     }
 
     /// Removes and returns the node's requests that were set aside.
     pub(super) fn take_aside(&mut self, node: NodeId) -> Vec<Waiter> {
-        self.aside.extract_if((node, 0)..=(node, u64::MAX), |_, _| true).map(|(_, waiter)| waiter).collect()
+        self.set_aside.extract_if((node, 0)..=(node, u64::MAX), |_, _| true).map(|(_, waiter)| waiter).collect()
     }
 
     /// Drops the empty queues.

@@ -18,8 +18,8 @@ const REQUESTS_MIN: u64 = 4;
 /// The limits that are being recalled from nodes, and the requests that are waiting for those recalls.
 #[derive(Debug, Default)]
 pub(super) struct Recalls {
-    rows: BTreeMap<Scope, OpenRecall>,
-    last: u64,
+    by_scope: BTreeMap<Scope, OpenRecall>,
+    last_number: u64,
     parked: BTreeMap<(NodeId, u64), (Scope, Waiter)>,
 }
 
@@ -35,14 +35,14 @@ struct OpenRecall {
 impl Recalls {
     /// Creates the recall state for a term. Recall numbers in later terms are always larger.
     pub(super) fn for_term(term: u64) -> Self {
-        Self { last: term << 32, ..Self::default() }
+        Self { last_number: term << 32, ..Self::default() }
     }
 
     /// Returns a number that is larger than all earlier numbers. A node that echoes it has processed every recall that
     /// was open before.
     pub(super) fn next_number(&mut self) -> u64 {
-        self.last += 1;
-        self.last
+        self.last_number += 1;
+        self.last_number
     }
 
     /// Returns whether a rejection by this scope's limits is final. If nodes might hold slices of the limits, starts a
@@ -51,16 +51,16 @@ impl Recalls {
         if scope.kind == ScopeKind::Session {
             return true;
         }
-        let recall = self.rows.entry(scope).or_insert_with(|| {
-            self.last += 1;
-            OpenRecall { number: self.last, since: state.stamp(), holders: state.holders(scope).collect() }
+        let recall = self.by_scope.entry(scope).or_insert_with(|| {
+            self.last_number += 1;
+            OpenRecall { number: self.last_number, since: state.stamp(), holders: state.holders(scope).collect() }
         });
         recall.holders.is_empty()
     }
 
     /// Returns the recall to include in replies, and the nodes that have not processed it yet.
     pub(super) fn pending(&self) -> (SliceRecall, BTreeSet<NodeId>) {
-        let open = self.rows.iter().filter(|(_, recall)| !recall.holders.is_empty());
+        let open = self.by_scope.iter().filter(|(_, recall)| !recall.holders.is_empty());
         let number = open.clone().map(|(_, recall)| recall.number).max().unwrap_or(0);
         let holders = open.clone().flat_map(|(_, recall)| recall.holders.iter().copied()).collect();
         (SliceRecall { number, scopes: open.map(|(&scope, _)| scope).collect() }, holders)
@@ -89,25 +89,25 @@ impl Recalls {
 
     /// Drops the completed recalls, so that the next rejection starts a new recall.
     pub(super) fn clear(&mut self) {
-        self.rows.retain(|_, recall| !recall.holders.is_empty());
+        self.by_scope.retain(|_, recall| !recall.holders.is_empty());
     }
 
     fn is_open(&self, scope: Scope) -> bool {
-        self.rows.get(&scope).is_some_and(|recall| !recall.holders.is_empty())
+        self.by_scope.get(&scope).is_some_and(|recall| !recall.holders.is_empty())
     }
 }
 
 impl Policy {
     /// Returns parked requests to their queues once every node with a slice has returned its unused capacity.
     pub(super) fn finish_recalls(&mut self, stamp: Stamp, plan: &mut Plan) {
-        for recall in self.recalls.rows.values_mut() {
+        for recall in self.recalls.by_scope.values_mut() {
             // Stop waiting for an unresponsive node once its lease has expired. The node keeps what it holds.
             let is_late = stamp.0 >= recall.since.0 + LEASE_US;
-            let followed = |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.recalled >= recall.number);
+            let followed = |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.last_recall >= recall.number);
             recall.holders.retain(|node| !is_late && !followed(node));
         }
         let recalls = &mut self.recalls;
-        let is_done = |scope: &Scope| recalls.rows.get(scope).is_none_or(|recall| recall.holders.is_empty());
+        let is_done = |scope: &Scope| recalls.by_scope.get(scope).is_none_or(|recall| recall.holders.is_empty());
         let done: Vec<_> = recalls.parked.extract_if(.., |_, (scope, _)| is_done(scope)).collect();
         for ((node, seq), (_, waiter)) in done {
             plan.new_requests.push((waiter.request.pool, node, seq));
@@ -118,7 +118,7 @@ impl Policy {
     /// Proposes the requested caller slices for limits that have plenty of capacity left.
     pub(super) fn lend(&mut self, plan: &mut Plan, stamp: Stamp, state: &State) {
         let mut taken: BTreeMap<Scope, CallerAmounts> = BTreeMap::new();
-        for (lease_id, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slices) {
+        for (lease_id, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slice_requests) {
             if tenants.iter().any(|limits| self.recalls.is_open(limits.scope)) {
                 continue;
             }
@@ -134,7 +134,7 @@ impl Policy {
             };
             if is_enough {
                 for limits in tenants.iter() {
-                    self.recalls.rows.remove(&limits.scope);
+                    self.recalls.by_scope.remove(&limits.scope);
                     let taken = taken.entry(limits.scope).or_default();
                     *taken = taken.saturating_add(amounts);
                 }

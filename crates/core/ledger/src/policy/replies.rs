@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The contents of a reply to one node, while the reply is being built.
 #[derive(Default)]
 struct PendingReply {
-    answers_to: Option<(u64, BootTime)>,
+    in_reply_to: Option<(u64, BootTime)>,
     decisions: Vec<(u64, LeaderDecision)>,
     pools: BTreeSet<PoolId>,
 }
@@ -40,20 +40,20 @@ impl ConcurrencyRejections {
 impl Policy {
     /// Turns the outcomes of a round into replies. `state` is the ledger state after the round.
     pub fn finish(&mut self, state: &State, plan: Plan, applied: &ApplyResult) -> Vec<Reply> {
-        if applied.void {
+        if applied.is_void {
             self.abandon(plan);
             return Vec::new();
         }
         let mut replies = PendingReplies::new();
         self.acknowledge(state, &plan.contacts, applied, &mut replies);
 
-        let mut concurrency_rejections = ConcurrencyRejections { checked: plan.checked, unchecked: Vec::new() };
+        let mut concurrency_rejections = ConcurrencyRejections { checked: plan.permit_checked, unchecked: Vec::new() };
 
         // Decide the proposed reservations, first for individual requests and then for caller slices.
-        for (op, lease_id, waiter) in plan.reserves {
+        for (op, lease_id, waiter) in plan.reservations {
             let outcome = applied.outcomes.get(op).cloned().unwrap_or(Outcome::Short);
             if matches!(outcome, Outcome::Reserved(_)) {
-                self.record_inversion(plan.planned, &waiter);
+                self.record_inversion(plan.planned_at, &waiter);
             }
             self.decide(state, lease_id, waiter, outcome, &mut concurrency_rejections, &mut replies);
         }
@@ -71,19 +71,19 @@ impl Policy {
 
         // If a tenant's limit rejects a newly queued request, reject it now instead of after its wait.
         self.reject_new(state, &plan.new_requests, &mut concurrency_rejections, &mut replies);
-        for (scope, waiter) in self.start_permit_checks(plan.planned, state, concurrency_rejections.unchecked) {
+        for (scope, waiter) in self.start_permit_checks(plan.planned_at, state, concurrency_rejections.unchecked) {
             self.release_demand(&waiter.request);
             let decision = build_rejection(state, scope, Dimension::Concurrent, Retry::OnRelease);
             replies.entry(waiter.node).or_default().decisions.push((waiter.seq, decision));
         }
         self.shorten_permit_checks(state);
-        self.record_rejections(plan.planned, &replies);
-        for (node, seq, rejection) in plan.repeated_refusals {
+        self.record_rejections(plan.planned_at, &replies);
+        for (node, seq, rejection) in plan.repeated_rejections {
             replies.entry(node).or_default().decisions.push((seq, rejection));
         }
 
         // Add the pool updates and the recalls that each node needs.
-        for &(node, pool) in &plan.touched {
+        for &(node, pool) in &plan.reply_pools {
             replies.entry(node).or_default().pools.insert(pool);
         }
         self.notify_contention(state, &mut replies);
@@ -113,10 +113,10 @@ impl Policy {
     ) {
         let contended = self.contended_pools(state);
         for contact in contacts {
-            let reply = replies.entry(contact.who.node).or_default();
-            let is_newest = reply.answers_to.is_none_or(|(number, _)| number < contact.number);
-            if is_newest && applied.outcomes.get(contact.op) == Some(&Outcome::Done) {
-                reply.answers_to = Some((contact.number, contact.sent));
+            let reply = replies.entry(contact.lease_id.node).or_default();
+            let is_newest = reply.in_reply_to.is_none_or(|(number, _)| number < contact.number);
+            if is_newest && applied.outcomes.get(contact.op_index) == Some(&Outcome::Done) {
+                reply.in_reply_to = Some((contact.number, contact.sent_at));
             }
             // Every reply lists the contended pools in case an earlier reply was lost, because the node might still
             // hold their units.
@@ -126,7 +126,7 @@ impl Policy {
 
     /// Discards a plan that was not applied, and returns its requests to their queues.
     pub fn abandon(&mut self, plan: Plan) {
-        for (_, _, waiter) in plan.reserves {
+        for (_, _, waiter) in plan.reservations {
             self.requeue(waiter);
         }
     }
@@ -230,9 +230,9 @@ impl Policy {
     fn record_rejections(&mut self, now: BootTime, replies: &PendingReplies) {
         for (node, reply) in replies {
             let Some(peer) = self.peers.get_mut(node) else { continue };
-            let is_rejection = |decision: &LeaderDecision| matches!(decision, LeaderDecision::Refused { .. });
+            let is_rejection = |decision: &LeaderDecision| matches!(decision, LeaderDecision::Rejected { .. });
             let rejections = reply.decisions.iter().filter(|(_, decision)| is_rejection(decision));
-            peer.refused.extend(rejections.map(|(seq, decision)| (*seq, (now, decision.clone()))));
+            peer.rejections.extend(rejections.map(|(seq, decision)| (*seq, (now, decision.clone()))));
         }
     }
 
@@ -262,8 +262,8 @@ impl Policy {
             term: self.term,
             index: state.last_applied().index,
             stamp: state.stamp(),
-            who: lease_id,
-            answers_to: pending.answers_to,
+            lease_id,
+            in_reply_to: pending.in_reply_to,
             pools,
             decisions: pending.decisions,
             recall: SliceRecall::default(),
@@ -292,7 +292,7 @@ impl Policy {
         let levels = pool.buckets().map(|bucket| bucket.map_or(0, |bucket| bucket.level_at(now)));
         let backoff_us = pool.backoff_until(now, state.rules).map_or(0, |opens| opens.0.saturating_sub(now.0));
         let contended = self.has_waiters(state, id) || pool.is_backing_off() || state.is_leaving(lease_id.node);
-        Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, rest_us: backoff_us } })
+        Some(PoolReply { pool: id, granted, contended, backlog: Backlog { waiting, levels, backoff_us } })
     }
 }
 
@@ -309,7 +309,7 @@ fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64,
 }
 
 fn build_rejection(state: &State, scope: Scope, dimension: Dimension, retry: Retry) -> LeaderDecision {
-    LeaderDecision::Refused { scope, dimension, retry, retry_us: retry_us(state, retry) }
+    LeaderDecision::Rejected { scope, dimension, retry, retry_us: retry_us(state, retry) }
 }
 
 fn retry_us(state: &State, retry: Retry) -> u64 {

@@ -46,7 +46,7 @@ impl Network {
             let arrived = self.contacts.extract_if(.., |(at_us, _)| *at_us <= now_us).map(|(_, contact)| contact);
             let entries = self.rig.log.len();
             for reply in self.rig.replies_to(arrived.collect()) {
-                let way_us = self.round_trips_us[usize::try_from(reply.who.node.0).unwrap()] / 2;
+                let way_us = self.round_trips_us[usize::try_from(reply.lease_id.node.0).unwrap()] / 2;
                 self.replies.push((now_us + commit_us + way_us, reply));
             }
             if self.rig.log.len() > entries {
@@ -67,7 +67,7 @@ impl Network {
     /// Sends one request and waits for the decision.
     fn decide(&mut self, node: usize, request: &Request) -> Option<Ticket> {
         let id = match self.rig.admit(node, request) {
-            Decision::Go(ticket) => return Some(ticket),
+            Decision::Admit(ticket) => return Some(ticket),
             Decision::Wait(id) => id,
             other => panic!("{other:?}"),
         };
@@ -75,7 +75,7 @@ impl Network {
             self.step();
             match self.outcome(node, id) {
                 Some(WaitOutcome::Granted { ticket, .. }) => return Some(ticket),
-                Some(WaitOutcome::Refused { .. }) => return None,
+                Some(WaitOutcome::Rejected { .. }) => return None,
                 None => {}
             }
         }
@@ -102,14 +102,14 @@ impl Network {
                     Client::Idle => {
                         *node = (*node + 1) % 3;
                         match self.rig.admit(*node, request) {
-                            Decision::Go(ticket) => start(ticket),
+                            Decision::Admit(ticket) => start(ticket),
                             Decision::Wait(id) => Client::Waiting(id),
                             other => panic!("{other:?}"),
                         }
                     }
                     Client::Waiting(id) => match self.outcome(*node, id) {
                         Some(WaitOutcome::Granted { ticket, .. }) => start(ticket),
-                        Some(WaitOutcome::Refused { .. }) => {
+                        Some(WaitOutcome::Rejected { .. }) => {
                             totals.rejected += 1;
                             Client::Idle
                         }

@@ -45,11 +45,11 @@ fn an_oversized_request_is_admitted_on_a_full_bucket_and_others_wait_out_the_deb
 fn with_rule_t_off_or_in_an_older_cluster_a_request_over_the_burst_is_not_admitted() {
     for (rules, level) in [(Rules::without('t'), 6), (Rules::ALL, 5)] {
         let decision = rig(rules, level).admit(0, &request(LARGE));
-        let Decision::Never { dimension, most } = decision else { panic!("{decision:?}") };
+        let Decision::TooLarge { dimension, max: most } = decision else { panic!("{decision:?}") };
         assert_eq!((dimension, most), (Dimension::Tokens, LIMIT.burst));
     }
     let decision = rig(Rules::ALL, 6).admit(0, &request(240_001));
-    assert!(matches!(decision, Decision::Never { most: 240_000, .. }), "a minute's worth: {decision:?}");
+    assert!(matches!(decision, Decision::TooLarge { max: 240_000, .. }), "a minute's worth: {decision:?}");
 }
 
 /// Returns a key with 100 tokens per minute.
@@ -74,7 +74,7 @@ fn a_new_or_dropped_tenant_is_admitted_one_minute_of_its_rate_and_no_more() {
         assert!(matches!(rig.admit(node, &tenant_request(5, 101, None, &[small_key()])), Decision::Wait(_)));
         rig.exchange_all();
         let rejection = rig.rejections().into_iter().find(|((at, _), _)| *at == node).map(|(_, outcome)| outcome);
-        assert!(matches!(rejection, Some(WaitOutcome::Refused { retry: Retry::Never(100), .. })), "{rejection:?}");
+        assert!(matches!(rejection, Some(WaitOutcome::Rejected { retry: Retry::Never(100), .. })), "{rejection:?}");
         assert!(is_admitted(&mut rig, node, 100));
         rig.run(70 * SECOND);
         rig.propose(vec![Op::Checkpoint]);

@@ -81,7 +81,7 @@ fn with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant() {
         let replies = rig.replies_to(vec![contact]);
         rig.disconnect(HOLDER);
         rig.advance_time(LEASE_US - SECOND / 5);
-        replies.iter().filter(|reply| reply.who.node.0 == HOLDER as u64).for_each(|reply| rig.deliver(reply));
+        replies.iter().filter(|reply| reply.lease_id.node.0 == HOLDER as u64).for_each(|reply| rig.deliver(reply));
         rig.advance_time(SECOND / 5 + SECOND / 100);
         rig.run_round(Vec::new());
         rig.advance_time(2 * SECOND);

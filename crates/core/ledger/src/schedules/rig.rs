@@ -59,7 +59,7 @@ struct Node {
     clock: LedgerClock,
     offset_us: u64,
     drift_ppm: i64,
-    cut_off: bool,
+    is_partitioned: bool,
     last_contact: Option<NodeMessage>,
     last_reply: Option<Reply>,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Rig {
     /// The requests that reached the upstream, as `(time, tokens charged)`.
     arrivals: Vec<(u64, u64)>,
     /// Whether caller slices are restricted to token quotas.
-    is_of_earlier_level: bool,
+    has_token_slices_only: bool,
 }
 
 impl Rig {
@@ -107,7 +107,7 @@ impl Rig {
     /// Creates a rig like `new`, for a cluster below level 3.
     pub(crate) fn with_earlier_level(nodes: usize, limits: PoolLimits) -> Self {
         let mut rig = Self::new(nodes, Rules::ALL, limits);
-        rig.is_of_earlier_level = true;
+        rig.has_token_slices_only = true;
         (0..nodes).for_each(|node| rig.start_node(node, "boot", 2));
         rig
     }
@@ -123,7 +123,7 @@ impl Rig {
         let nodes = clocks.iter().map(|&(offset_us, drift_ppm)| {
             let holder = LeaseHolder::new(rules);
             let clock = LedgerClock::new(Stamp(0), BootTime(offset_us), rules);
-            Node { holder, clock, offset_us, drift_ppm, cut_off: false, last_contact: None, last_reply: None }
+            Node { holder, clock, offset_us, drift_ppm, is_partitioned: false, last_contact: None, last_reply: None }
         });
         let mut rig = Self {
             rules,
@@ -138,7 +138,7 @@ impl Rig {
             term: 0,
             leader: 0,
             arrivals: Vec::new(),
-            is_of_earlier_level: false,
+            has_token_slices_only: false,
         };
         rig.make_leader(0);
         rig.set_pool(limits);
@@ -167,7 +167,7 @@ impl Rig {
         let index = self.state.last_applied().index;
         for node in &mut self.nodes {
             node.holder.set_pool(POOL, pool.terms);
-            if pool.provider.is_resting {
+            if pool.provider.is_backing_off {
                 node.holder.back_off_pool(POOL, index);
             }
         }
@@ -182,7 +182,7 @@ impl Rig {
         let now = self.boot_time(node);
         let this = &mut self.nodes[node];
         this.holder = LeaseHolder::new(self.rules);
-        if !self.is_of_earlier_level {
+        if !self.has_token_slices_only {
             this.holder.enable_all_kinds();
         }
         this.holder.start(now, DEGRADED_AFTER_US, self.config.clone());
@@ -196,7 +196,7 @@ impl Rig {
         self.set_mode(DegradedMode::FairShare, percent);
         for _ in 0..3 {
             for node in 0..self.nodes.len() {
-                if !self.nodes[node].cut_off {
+                if !self.nodes[node].is_partitioned {
                     self.take_share(node);
                 }
             }
@@ -208,7 +208,7 @@ impl Rig {
     pub(crate) fn set_mode(&mut self, mode: DegradedMode, share_percent: u8) {
         let owners = (0..self.nodes.len()).map(|node| NodeId(node as u64)).collect();
         self.propose(vec![Op::SetMode { pool: "pool".into(), mode, share_percent, owners }]);
-        let nodes = self.nodes.iter_mut().filter(|node| !node.cut_off);
+        let nodes = self.nodes.iter_mut().filter(|node| !node.is_partitioned);
         nodes.for_each(|node| node.holder.set_mode(POOL, mode));
     }
 
@@ -229,7 +229,7 @@ impl Rig {
     pub(crate) fn donate_overflow(&mut self) {
         let leader = &self.nodes[self.leader];
         let shared = self.state.shared_pools(leader.clock.stamp(leader.boot_time(self.now_us)));
-        for node in self.nodes.iter_mut().filter(|node| !node.cut_off) {
+        for node in self.nodes.iter_mut().filter(|node| !node.is_partitioned) {
             let now = node.boot_time(self.now_us);
             shared.iter().for_each(|&(pool, is_short)| node.holder.donate_overflow(now, pool, is_short));
         }
@@ -247,11 +247,11 @@ impl Rig {
 
     /// Drops all messages to and from a node until `reconnect` is called.
     pub(crate) fn disconnect(&mut self, node: usize) {
-        self.nodes[node].cut_off = true;
+        self.nodes[node].is_partitioned = true;
     }
 
     pub(crate) fn reconnect(&mut self, node: usize) {
-        self.nodes[node].cut_off = false;
+        self.nodes[node].is_partitioned = false;
     }
 
     pub(crate) fn holder(&mut self, node: usize) -> &mut LeaseHolder {
@@ -286,7 +286,7 @@ impl Rig {
 
     /// Delivers a reply to its node.
     pub(crate) fn deliver(&mut self, reply: &Reply) {
-        let node = usize::try_from(reply.who.node.0).unwrap();
+        let node = usize::try_from(reply.lease_id.node.0).unwrap();
         let now = self.boot_time(node);
         let outcomes = self.nodes[node].holder.handle_reply(now, reply);
         self.outcomes.extend(outcomes.into_iter().map(|(wait, outcome)| (node, wait, outcome)));
@@ -296,7 +296,7 @@ impl Rig {
     /// twice, with an older message in between.
     pub(crate) fn exchange(&mut self, node: usize) -> bool {
         let Some(contact) = self.next_message(node) else { return false };
-        if self.nodes[node].cut_off {
+        if self.nodes[node].is_partitioned {
             return false;
         }
         self.contacts += 1;
@@ -311,8 +311,8 @@ impl Rig {
     /// Runs one leader round, and delivers the replies to the reachable nodes.
     pub(crate) fn run_round(&mut self, contacts: Vec<NodeMessage>) {
         for reply in self.replies_to(contacts) {
-            let node = usize::try_from(reply.who.node.0).unwrap();
-            if self.nodes[node].cut_off {
+            let node = usize::try_from(reply.lease_id.node.0).unwrap();
+            if self.nodes[node].is_partitioned {
                 continue;
             }
             self.deliver(&reply);
@@ -346,7 +346,7 @@ impl Rig {
     }
 
     fn next_due(&self) -> Option<u64> {
-        let reached = self.nodes.iter().filter(|node| !node.cut_off);
+        let reached = self.nodes.iter().filter(|node| !node.is_partitioned);
         let holders = reached
             .filter_map(|node| Some(node.true_time_us(node.holder.next_message_due(node.boot_time(self.now_us))?)));
         let leader = &self.nodes[self.leader];
@@ -387,7 +387,7 @@ impl Rig {
     pub(crate) fn admit_copies(&mut self, node: usize, requests: usize, request: &Request) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         for _ in 0..requests {
-            if let Decision::Go(ticket) = self.admit(node, request) {
+            if let Decision::Admit(ticket) = self.admit(node, request) {
                 tickets.push(ticket);
             }
         }
@@ -406,7 +406,7 @@ impl Rig {
         self.outcomes = others;
         let tickets = mine.into_iter().filter_map(|(.., outcome)| match outcome {
             WaitOutcome::Granted { ticket, .. } => Some(ticket),
-            WaitOutcome::Refused { .. } => None,
+            WaitOutcome::Rejected { .. } => None,
         });
         tickets.collect()
     }
@@ -462,7 +462,7 @@ impl Rig {
 
     /// Returns the waits that ended in a rejection.
     pub(crate) fn rejections(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
-        let rejected = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Refused { .. }));
+        let rejected = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Rejected { .. }));
         rejected.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()
     }
 
@@ -474,7 +474,7 @@ impl Rig {
         let now_us = self.now_us;
         let leader = self.leader;
         for (number, node) in self.nodes.iter_mut().enumerate() {
-            if number != leader && !node.cut_off {
+            if number != leader && !node.is_partitioned {
                 let now = node.boot_time(now_us);
                 node.clock.observe(at.term, stamp, now);
             }

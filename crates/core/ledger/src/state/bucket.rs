@@ -122,7 +122,7 @@ impl Bucket {
     /// Returns the time at which refill alone will allow a single request of `wanted` units, or `None` if it never
     /// will.
     pub(crate) fn admission_time(&self, wanted: u64, rules: Rules) -> Option<Stamp> {
-        match rules.large_requests_go && wanted > self.limit.burst && wanted <= self.limit.request_max() {
+        match rules.admits_above_burst && wanted > self.limit.burst && wanted <= self.limit.request_max() {
             // The bucket cannot become full while nodes hold leased units.
             true => self.refill_time(self.limit.burst).filter(|_| self.outstanding == 0),
             false => self.refill_time(wanted),

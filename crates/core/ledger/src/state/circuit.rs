@@ -56,7 +56,7 @@ pub(crate) struct Circuits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CallResults {
     /// Whether the target responded before the failures in `failures`. A rejection also counts as a response.
-    pub(crate) answered: bool,
+    pub(crate) responded: bool,
     /// The number of consecutive failures.
     pub(crate) failures: u32,
 }
@@ -95,7 +95,7 @@ impl Circuit {
         if self.phase != Phase::Closed {
             return;
         }
-        let before = if results.answered { 0 } else { self.failures };
+        let before = if results.responded { 0 } else { self.failures };
         self.failures = before.saturating_add(results.failures);
         if self.failures >= self.limits.failures.max(1) {
             self.phase = Phase::Open(now);
@@ -112,11 +112,11 @@ impl Circuit {
                 self.failures = self.failures.saturating_add(results.failures);
                 self.phase = Phase::Open(now);
             }
-            (true, CallResults { answered: true, .. }) => {
+            (true, CallResults { responded: true, .. }) => {
                 self.failures = 0;
                 self.phase = Phase::Closed;
             }
-            (true, CallResults { answered: false, failures: 0 }) => {}
+            (true, CallResults { responded: false, failures: 0 }) => {}
             (false, _) => self.record_results(results, now),
         }
     }

@@ -44,7 +44,7 @@ impl State {
     /// Releases the capacity that a dead process held. Does nothing while the lease might still be valid, because the
     /// process could still be using the capacity (rule l).
     pub(crate) fn fence(&mut self, node: NodeId, incarnation: Incarnation) -> Outcome {
-        let ended = |row: &NodeRow| self.stamp.0 >= row.renewed.0 + LEASE_US || !self.rules.fences_wait;
+        let ended = |row: &NodeRow| self.stamp.0 >= row.renewed.0 + LEASE_US || !self.rules.fence_waits_for_expiry;
         let is_gone = |row: &NodeRow| row.incarnation == incarnation && !row.fenced && ended(row);
         if !self.nodes.get(&node).is_some_and(is_gone) {
             return Outcome::Nothing;

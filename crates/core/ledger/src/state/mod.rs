@@ -128,7 +128,7 @@ impl State {
     /// Returns the rules that apply at the cluster's level, so that all builds in the cluster make the same decisions.
     pub(crate) fn active_rules(&self) -> Rules {
         Rules {
-            large_requests_go: self.rules.large_requests_go && self.has_release(3),
+            admits_above_burst: self.rules.admits_above_burst && self.has_release(3),
             request_size_is_capped: self.rules.request_size_is_capped && self.has_release(4),
             ..self.rules
         }
@@ -148,7 +148,7 @@ impl State {
     pub fn apply(&mut self, at: LogPos, entry: &Entry) -> ApplyResult {
         self.at = at;
         if entry.proposer_term != at.term {
-            return ApplyResult { at, void: true, outcomes: Vec::new(), effects: Vec::new() };
+            return ApplyResult { position: at, is_void: true, outcomes: Vec::new(), effects: Vec::new() };
         }
         self.stamp = self.stamp.max(entry.stamp);
         // Once a pool has insufficient capacity for a request, later requests in the same entry must not overtake that
@@ -162,7 +162,7 @@ impl State {
         let outcomes = outcomes.collect();
         #[cfg(test)]
         assert!(!self.pools.is_small() || self.pools.is_index_current(), "the index of pools is not theirs");
-        ApplyResult { at, void: false, outcomes, effects: std::mem::take(&mut self.effects) }
+        ApplyResult { position: at, is_void: false, outcomes, effects: std::mem::take(&mut self.effects) }
     }
 
     fn apply_op(&mut self, op: &Op, exhausted_pools: &mut BTreeSet<PoolId>) -> Outcome {
@@ -197,7 +197,7 @@ impl State {
             Op::Finalize { level } => self.finalize(*level),
             Op::SetMode { pool, mode, share_percent, owners } => self.set_mode(pool, *mode, *share_percent, owners),
             Op::ReportCalls { target, answered, failures, probe, limits } => {
-                let results = CallResults { answered: *answered, failures: *failures };
+                let results = CallResults { responded: *answered, failures: *failures };
                 self.report_calls(target, results, *probe, *limits)
             }
             Op::ProbeGrant { id, target, probe_us_max } => self.grant_probe(*id, target, *probe_us_max),
@@ -333,7 +333,7 @@ impl State {
             let Some(tenant) = self.tenants.get_mut(&hold.scope) else { continue };
             tenant.touch(None, self.windows, self.stamp, self.reserved, self.rules);
             // The actual usage is unknown, so the reservation is charged its maximum (rule n).
-            let used = if self.rules.lost_calls_are_charged { hold.spend } else { Spend::default() };
+            let used = if self.rules.lost_reservations_are_charged { hold.spend } else { Spend::default() };
             // A slice's rate units were already charged when the lease ended.
             match reservation.slice {
                 Some(_) => tenant.settle_quotas(hold, Some(used), &mut self.effects),

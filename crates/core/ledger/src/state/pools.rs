@@ -31,14 +31,14 @@ struct Index {
     /// For each node, the pools in which it holds units that would be burned or become unsettled if its lease ended.
     leased: BTreeMap<NodeId, BTreeSet<PoolId>>,
     /// The pools with permits that will be released by a timeout.
-    returning: BTreeSet<PoolId>,
+    with_expiring_permits: BTreeSet<PoolId>,
     /// The pools that have a mode for operating without a majority.
     shared: BTreeSet<PoolId>,
     /// The shared pools that have buckets, and therefore change over time. Each message from a node advances their
     /// buckets to the current time.
-    shared_filling: BTreeSet<PoolId>,
+    shared_with_buckets: BTreeSet<PoolId>,
     /// The pools whose provider is in backoff or has only just left it.
-    resting: BTreeSet<PoolId>,
+    in_backoff: BTreeSet<PoolId>,
 }
 
 impl Index {
@@ -46,10 +46,10 @@ impl Index {
         let put = |set: &mut BTreeSet<PoolId>, is_in: bool| if is_in { set.insert(id) } else { set.remove(&id) };
         let is_shared = pool.is_some_and(|pool| pool.sharing.mode.is_some());
         put(&mut self.shared, is_shared);
-        put(&mut self.resting, pool.is_some_and(Pool::is_backing_off));
+        put(&mut self.in_backoff, pool.is_some_and(Pool::is_backing_off));
         let fills = pool.is_some_and(|pool| pool.buckets().iter().any(Option::is_some));
-        put(&mut self.shared_filling, is_shared && fills);
-        put(&mut self.returning, pool.is_some_and(Pool::has_expiring_permits));
+        put(&mut self.shared_with_buckets, is_shared && fills);
+        put(&mut self.with_expiring_permits, pool.is_some_and(Pool::has_expiring_permits));
         let holds = |node: &NodeId| pool.is_some_and(|pool| pool.leases.get(node).is_some_and(|lease| lease.is_held()));
         self.leased.retain(|node, pools| {
             put(pools, holds(node));
@@ -123,7 +123,9 @@ impl Pools {
         self.update_index();
         match &self.advanced {
             Some((at, known)) if known == leaving && *at == index => self.stale.iter().copied().collect(),
-            Some((_, known)) if known == leaving => self.stale.union(&self.index.shared_filling).copied().collect(),
+            Some((_, known)) if known == leaving => {
+                self.stale.union(&self.index.shared_with_buckets).copied().collect()
+            }
             _ => self.index.shared.iter().copied().collect(),
         }
     }
@@ -143,13 +145,13 @@ impl Pools {
 
     /// Returns the pools with permits that will be released by a timeout.
     pub(crate) fn with_expiring_permits(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
-        self.index.returning.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
+        self.index.with_expiring_permits.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
     /// Returns the pools whose provider is in backoff or has only just left it. Nodes admit no requests locally for
     /// these pools.
     pub(crate) fn backoff_pools(&self) -> impl Iterator<Item = PoolId> {
-        self.index.resting.iter().copied()
+        self.index.in_backoff.iter().copied()
     }
 
     /// Returns the pools that have a mode for operating without a majority.

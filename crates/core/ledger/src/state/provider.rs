@@ -84,12 +84,16 @@ impl Pool {
         };
         let by_provider: ByRate<bool> =
             std::array::from_fn(|kind| reported[kind].is_some_and(|reported| is_stricter(reported, configured[kind])));
-        PoolTerms { limits: self.common, by_provider, large_requests_go: rules.large_requests_go }
+        PoolTerms {
+            limits: self.common,
+            limited_by_provider: by_provider,
+            admits_above_burst: rules.admits_above_burst,
+        }
     }
 
     /// Returns the time at which the provider can receive the next request, or `None` if no backoff applies at `now`.
     pub(crate) fn backoff_until(&self, now: Stamp, rules: Rules) -> Option<Stamp> {
-        let opens = self.provider.rest.filter(|_| rules.providers_rest)?.next_request_time();
+        let opens = self.provider.rest.filter(|_| rules.provider_backoff_applies)?.next_request_time();
         (now < opens).then_some(opens)
     }
 
@@ -118,7 +122,7 @@ impl Pool {
 
     fn apply_provider_report(&mut self, report: &ProviderReport, now: Stamp, rules: Rules) {
         let known = self.provider.limits.rates();
-        let reported = if rules.provider_limits_hold { report.limits.rates() } else { [None; 4] };
+        let reported = if rules.provider_limits_apply { report.limits.rates() } else { [None; 4] };
         self.provider.limits = PoolLimits { concurrent: None, ..self.provider.limits }
             .with_rates(std::array::from_fn(|kind| reported[kind].or(known[kind])));
         self.sync_limits(now);
@@ -128,7 +132,7 @@ impl Pool {
                 bucket.lower_to(left);
             }
         }
-        if let Some(backoff_us) = report.rest_us.filter(|_| rules.providers_rest) {
+        if let Some(backoff_us) = report.rest_us.filter(|_| rules.provider_backoff_applies) {
             let until = Stamp(now.0.saturating_add(backoff_us.min(BACKOFF_US_MAX)));
             let until = self.provider.rest.map_or(until, |backoff| backoff.until.max(until));
             self.provider.rest = Some(Backoff { until, first: None });

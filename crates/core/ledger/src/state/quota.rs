@@ -155,7 +155,7 @@ impl Quota {
                 window: self.now.index,
                 percent: level,
                 used: self.now.used,
-                most: limit.most,
+                limit: limit.most,
             });
         }
         self.reached = THRESHOLDS.into_iter().filter(|&level| percent >= u128::from(level)).fold(self.reached, u8::max);
@@ -174,7 +174,7 @@ impl Quota {
                 window,
                 percent: THRESHOLDS[2],
                 used,
-                most: limit.most,
+                limit: limit.most,
             });
         }
     }

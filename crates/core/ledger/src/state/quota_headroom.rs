@@ -13,7 +13,7 @@ pub struct QuotaHeadroom {
     /// The part of `unused` that running requests have reserved.
     pub held: u64,
     /// The time at which the quota resets.
-    pub renewed: Retry,
+    pub resets_at: Retry,
     /// Whether the quota belongs to a session that an operator has stopped.
     pub is_stopped: bool,
 }
@@ -44,6 +44,6 @@ impl State {
             None if is_stopped => (0, 0),
             None => return None,
         };
-        Some(QuotaHeadroom { unused, held: held.min(unused), renewed: tenant.next_window(kind), is_stopped })
+        Some(QuotaHeadroom { unused, held: held.min(unused), resets_at: tenant.next_window(kind), is_stopped })
     }
 }

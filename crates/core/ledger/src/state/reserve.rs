@@ -186,12 +186,12 @@ impl Reservation {
         }
         Hold {
             amounts: self.amounts,
-            tenants,
+            holds_tenant_limits: tenants,
             quota_left: self.quota_left,
             budget_left: self.budget_left,
             session_left: self.session_left,
             slot: self.slot,
-            counted,
+            counted_quotas: counted,
             slice: self.slice.map(|_| self.lent_amounts()),
             replica: None,
         }

@@ -80,17 +80,17 @@ pub struct SessionView {
     /// The name of the session. Empty for a day's shared session.
     pub name: Arc<str>,
     /// The day, if this is the shared session for that day's requests that have no dedicated session.
-    pub shared_on: Option<u64>,
+    pub shared_day: Option<u64>,
     /// The parent session, if any.
     pub parent: Option<Scope>,
     /// The start time in microseconds, according to the wall clock of the node that started the session.
-    pub begun_wall_us: u64,
+    pub started_wall_us: u64,
     /// The day of the session's last request.
     pub last_day: u64,
     /// Whether an operator has stopped the session.
     pub stopped: bool,
     /// Whether a request was rejected outright because too little of the session's quota remained.
-    pub spent: bool,
+    pub exhausted: bool,
     /// The session's base limits. The limits in `quotas` also reflect manual extensions and the client's request.
     pub limits: TenantLimits,
     /// The effective limit, usage and reserved amount of each quota.
@@ -144,7 +144,7 @@ impl State {
         let following = rows.filter(|(scope, _)| Some(**scope) != after);
         let was_used = |session: &SessionView| {
             let is_used = |quota: &super::QuotaView| quota.used + quota.pending > 0;
-            session.shared_on.is_none() || session.permits > 0 || session.quotas.iter().any(is_used)
+            session.shared_day.is_none() || session.permits > 0 || session.quotas.iter().any(is_used)
         };
         following.filter_map(|(&scope, tenant)| view(scope, tenant)).filter(was_used).take(max_sessions).collect()
     }
@@ -263,12 +263,12 @@ fn view(scope: Scope, tenant: &Tenant) -> Option<SessionView> {
         scope,
         key: session.key,
         name: session.name.clone(),
-        shared_on: scope.shared_session_day(),
+        shared_day: scope.shared_session_day(),
         parent: session.parent,
-        begun_wall_us: session.begun_wall_us,
+        started_wall_us: session.begun_wall_us,
         last_day: session.last_day,
         stopped: session.stopped,
-        spent: tenant.quotas.iter().any(super::quota::Quota::is_exhausted),
+        exhausted: tenant.quotas.iter().any(super::quota::Quota::is_exhausted),
         limits: tenant.limits,
         quotas: super::view::quota_views(tenant),
         permits: tenant.permits,

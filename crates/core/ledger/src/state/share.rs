@@ -136,7 +136,7 @@ impl Pool {
                 .fold(ShareSize::default(), |a, b| a.zip_with(b, u64::max));
             shared = shared.zip_with(largest, u64::saturating_add);
         }
-        if !rules.shares_are_taken_off {
+        if !rules.shares_are_subtracted {
             shared = ShareSize::default();
         }
         self.set_common(shared.subtract_from(limits));

@@ -232,7 +232,7 @@ mod tests {
 
     type Small = Table<u8, u64, 1>;
 
-    fn anew(table: &Small) -> u128 {
+    fn recompute_sum(table: &Small) -> u128 {
         table.iter().fold(0, |sum, (key, row)| sum.wrapping_add(hash(1, key, row)))
     }
 
@@ -252,7 +252,7 @@ mod tests {
                     5 => *table.or_insert_with(key, || 9) += value,
                     _ => table.cache_hashes(),
                 }
-                prop_assert_eq!(table.sum(), anew(&table));
+                prop_assert_eq!(table.sum(), recompute_sum(&table));
                 prop_assert!(table.is_intact());
             }
         }

@@ -129,7 +129,7 @@ impl Tenant {
         // Nodes can send older copies of the limits for a while, so only a newer version is adopted.
         let is_newer = |limits: &&TenantLimits| {
             limits.is_newer_than(self.limits.version)
-                || rules.large_requests_go && limits.has_larger_burst(&self.limits)
+                || rules.admits_above_burst && limits.has_larger_burst(&self.limits)
         };
         let Some(limits) = limits.filter(is_newer) else { return };
         let before = std::mem::replace(&mut self.limits, *limits);
@@ -173,7 +173,7 @@ impl Tenant {
         for (kind, limit) in hard {
             let (used, held) = self.quota(kind).map_or((0, 0), |quota| (quota.now.used, quota.now.pending));
             // The maximum usage of running requests counts as used (rule m).
-            let held = if rules.holds_count { held.saturating_add(kind.total_units(queued)) } else { 0 };
+            let held = if rules.holds_count_as_used { held.saturating_add(kind.total_units(queued)) } else { 0 };
             let wanted = used.saturating_add(kind.total_units(amounts));
             let max = self.effective_limit(kind, limit);
             if wanted > max {
@@ -207,7 +207,7 @@ impl Tenant {
             let cost = costs[kind];
             let wanted = cost.saturating_add(queued[kind]);
             if !(bucket.covers(wanted) || queued[kind] == 0 && bucket.can_admit(cost, rules)) {
-                let max = if rules.large_requests_go { bucket.limit.request_max() } else { bucket.limit.burst };
+                let max = if rules.admits_above_burst { bucket.limit.request_max() } else { bucket.limit.burst };
                 let retry = match bucket.admission_time(wanted, rules) {
                     Some(at) => Retry::At(at),
                     None if cost > max => Retry::Never(max),

@@ -149,7 +149,7 @@ impl TimeRules {
         }
         self.shown.insert(node, reported.clone());
         let agreeing = self.shown.values().filter(|other| **other == reported).count();
-        if agreeing > voters.len() / 2 || !switches.clocks_agree {
+        if agreeing > voters.len() / 2 || !switches.schedules_need_clock_majority {
             self.in_force = reported;
             self.shown.clear();
             self.version += 1;

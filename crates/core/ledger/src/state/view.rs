@@ -56,9 +56,9 @@ pub struct ProviderView {
     /// The limits that the provider has reported so far.
     pub limits: PoolLimits,
     /// The end of the backoff, if the provider rejected a request.
-    pub rests_until: Option<Stamp>,
+    pub backoff_until: Option<Stamp>,
     /// Whether the provider is in backoff, or has received only the first request since the backoff.
-    pub is_resting: bool,
+    pub is_backing_off: bool,
 }
 
 /// A point-in-time view of a bucket.
@@ -88,9 +88,9 @@ pub struct QuotaView {
     /// The amount that open reservations hold in the current window.
     pub pending: u64,
     /// The usage in the previous window.
-    pub used_before: u64,
+    pub previous_used: u64,
     /// The time at which the quota resets.
-    pub next: Retry,
+    pub resets_at: Retry,
 }
 
 /// A tenant's usage of a quota in one window, according to the ledger.
@@ -141,7 +141,7 @@ pub struct Loss {
     /// The tokens that the incarnation had reported as spent under that lease.
     pub spent: u64,
     /// The tokens that the incarnation held in addition to `spent`.
-    pub out: u64,
+    pub outstanding: u64,
 }
 
 impl State {
@@ -237,7 +237,7 @@ impl State {
         let losses = self.nodes.get(&node).map_or(&[][..], |row| &row.losses);
         let losses = losses.iter().filter_map(|&(incarnation, burned)| {
             let pool = self.pools.get(&burned.pool)?.name.clone();
-            Some(Loss { incarnation, epoch: burned.epoch, pool, spent: burned.spent, out: burned.out })
+            Some(Loss { incarnation, epoch: burned.epoch, pool, spent: burned.spent, outstanding: burned.out })
         });
         losses.collect()
     }
@@ -475,8 +475,8 @@ pub(super) fn quota_views(tenant: &Tenant) -> Vec<QuotaView> {
         window: quota.now.index,
         used: quota.now.used,
         pending: quota.now.pending,
-        used_before: quota.last.used,
-        next: tenant.next_window(quota.kind),
+        previous_used: quota.last.used,
+        resets_at: tenant.next_window(quota.kind),
     });
     views.collect()
 }
@@ -501,8 +501,8 @@ fn pool_view(id: PoolId, pool: &Pool, now: Stamp, rules: Rules) -> PoolView {
         terms: pool.terms(rules),
         provider: ProviderView {
             limits: pool.provider.limits,
-            rests_until: pool.backoff_until(now, Rules::ALL),
-            is_resting: pool.is_backing_off(),
+            backoff_until: pool.backoff_until(now, Rules::ALL),
+            is_backing_off: pool.is_backing_off(),
         },
         permits_out: pool.permits_out(),
         frozen: pool.frozen.clone(),

@@ -147,7 +147,7 @@ impl Group {
             self.holders.iter_mut().flatten().for_each(LeaseHolder::resend_unanswered);
         }
         for reply in if is_free { std::mem::take(&mut self.replies) } else { Vec::new() } {
-            let node = reply.who.node.0 as usize;
+            let node = reply.lease_id.node.0 as usize;
             let copies = self.copies();
             let Some(holder) = &mut self.holders[node] else { continue };
             for (id, outcome) in (0..copies).flat_map(|_| holder.handle_reply(now, &reply)) {

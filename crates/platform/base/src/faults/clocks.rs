@@ -30,7 +30,7 @@ struct Clocks {
 
 #[derive(Debug, Default)]
 struct State {
-    looked_us: u64,
+    checked_us: u64,
     text: String,
     clocks: Clocks,
     /// The latest simulated boot-clock time, which keeps that clock from going backward.
@@ -57,8 +57,8 @@ fn with_state(true_boot_us: u64, read: impl FnOnce(&mut State) -> u64) -> u64 {
     static STATE: Mutex<Option<State>> = Mutex::new(None);
     let mut guard = STATE.lock();
     let state = guard.get_or_insert_default();
-    if state.looked_us == 0 || true_boot_us > state.looked_us + POLL_INTERVAL_US {
-        state.looked_us = true_boot_us;
+    if state.checked_us == 0 || true_boot_us > state.checked_us + POLL_INTERVAL_US {
+        state.checked_us = true_boot_us;
         state.reload();
     }
     read(state)

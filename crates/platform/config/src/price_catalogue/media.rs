@@ -52,7 +52,7 @@ impl Variant {
     pub(super) fn parse(key: &str) -> Option<(String, Self)> {
         let mut parts: Vec<_> = key.split('/').collect();
         let index = parts.iter().position(|part| part.contains("-x-"))?;
-        let ImageOption::Is(size) = ImageOptions::parse(Some(&parts.remove(index).replace("-x-", "x")), None).size
+        let ImageOption::Known(size) = ImageOptions::parse(Some(&parts.remove(index).replace("-x-", "x")), None).size
         else {
             return None;
         };

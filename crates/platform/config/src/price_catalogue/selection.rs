@@ -30,9 +30,9 @@ pub struct Selection {
     /// The served models that are missing from the catalog.
     pub not_found: BTreeSet<String>,
     /// The models that the catalog lists at zero cost, which may mean that their price is unknown.
-    pub at_nothing: BTreeSet<String>,
+    pub zero_priced: BTreeSet<String>,
     /// The price fields that the gateway does not support, with the number of models that use each field.
-    pub not_taken: BTreeMap<String, u64>,
+    pub unsupported_fields: BTreeMap<String, u64>,
 }
 
 impl Selection {
@@ -136,11 +136,11 @@ impl Selection {
 
     fn add(&mut self, model: &str, entry: Entry) {
         if !entry.price.is_known() {
-            self.at_nothing.insert(model.to_owned());
+            self.zero_priced.insert(model.to_owned());
             return;
         }
         for field in entry.unknown {
-            *self.not_taken.entry(field).or_default() += 1;
+            *self.unsupported_fields.entry(field).or_default() += 1;
         }
         self.prices.insert(model.to_owned(), entry.price);
     }

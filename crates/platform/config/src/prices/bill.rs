@@ -125,7 +125,7 @@ impl Price {
             parts = parts.saturating_add(cost);
             is_unpriced |= !is_priced || lacks_terms;
         });
-        let parts = usage.repeated_at_percent.map_or(parts, |percent| parts.saturating_mul(percent.into()) / 100);
+        let parts = usage.cache_hit_price_percent.map_or(parts, |percent| parts.saturating_mul(percent.into()) / 100);
         Charge { nano_usd: u64::try_from(parts.div_ceil(PARTS_PER_NANO_USD)).unwrap_or(u64::MAX), is_unpriced }
     }
 

@@ -30,8 +30,8 @@ impl ImagePrice {
     pub(super) fn find(prices: &[Self], flat: Option<u64>, image: ImageOptions) -> Option<(u64, bool)> {
         // These are the defaults of OpenAI's per-image models.
         let image = ImageOptions {
-            size: if image.size == ImageOption::Omitted { ImageOption::Is((1_024, 1_024)) } else { image.size },
-            quality: if image.quality == ImageOption::Omitted { ImageOption::Is(0) } else { image.quality },
+            size: if image.size == ImageOption::Omitted { ImageOption::Known((1_024, 1_024)) } else { image.size },
+            quality: if image.quality == ImageOption::Omitted { ImageOption::Known(0) } else { image.quality },
         };
         let possible = prices.iter().map(|price| (price.options(), price.nano_usd));
         let possible = possible

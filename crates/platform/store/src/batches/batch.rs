@@ -30,7 +30,7 @@ pub struct Batch {
     /// The time at which the batch was created.
     pub created_at: u64,
     /// The parameters that the client requested.
-    pub terms: BatchParams,
+    pub params: BatchParams,
     /// The current state of the batch.
     pub progress: Progress,
 }
@@ -248,7 +248,7 @@ pub struct Progress {
 
 impl Progress {
     /// Stops the batch from starting more lines. Returns `false` if the batch was already ending or finalizing.
-    pub fn close(&mut self, reason: EndReason, now: u64) -> bool {
+    pub fn stop_new_lines(&mut self, reason: EndReason, now: u64) -> bool {
         let is_open = self.ending.is_none() && self.finalizing_at.is_none();
         if is_open {
             (self.ending, self.paused, self.forecast) = (Some((reason, now)), None, None);
@@ -291,14 +291,14 @@ impl Batch {
 
     /// Returns whether enough lines have a result to estimate the total cost.
     pub fn has_sample(&self) -> bool {
-        self.progress.totals.done() >= SAMPLE_LINES.min(self.terms.lines)
+        self.progress.totals.done() >= SAMPLE_LINES.min(self.params.lines)
     }
 
     /// Estimates the cost of the unfinished lines from the successful lines. Input cost is extrapolated by size, and
     /// output cost by the number of lines.
     pub fn remaining_cost(&self) -> Option<u64> {
         let totals = &self.progress.totals;
-        let terms = &self.terms;
+        let terms = &self.params;
         let costs = if self.progress.service_in_use().is_some() { totals.at_service } else { totals.here };
         let scaled =
             |cost: u64, rest: u64, sample: u64| (u128::from(cost) * u128::from(rest)).checked_div(sample.into());
@@ -319,7 +319,7 @@ impl Batch {
         let forecast = progress.forecast.map(|forecast| {
             json!({
                 "earliest": rfc3339(forecast.earliest), "likely": rfc3339(forecast.likely), "latest": rfc3339(forecast.latest),
-                "is_in_time": forecast.likely <= self.terms.expires_at, "past_weeks": forecast.weeks,
+                "is_in_time": forecast.likely <= self.params.expires_at, "past_weeks": forecast.weeks,
             })
         });
         let service = progress.service.as_ref().map(
@@ -327,7 +327,7 @@ impl Batch {
         );
         json!({
             "cost_nano_usd": progress.totals.cost, "estimate_nano_usd": self.estimate(),
-            "budget_nano_usd": self.terms.budget_nano_usd, "paused": progress.paused, "forecast": forecast,
+            "budget_nano_usd": self.params.budget_nano_usd, "paused": progress.paused, "forecast": forecast,
             "provider_service": service, "session_id": self.session.map(hex::encode),
         })
     }

@@ -6,7 +6,7 @@ use crate::db::sql::{Query, Row, dynamic_sql, sql, sql_with_list};
 const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at";
 
 /// The maximum number of files that are purged at a time.
-const PURGED_MAX: u64 = 100;
+const PURGE_BATCH_SIZE: u64 = 100;
 
 /// The metadata of an input or result file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,12 +40,14 @@ impl BatchStore {
     pub fn register_file(&self, file: &File) -> DbFuture<'_, u64> {
         let insert =
             dynamic_sql(format!("INSERT INTO batch_files ({COLUMNS}) VALUES ($1, $2, $3, '', '', NULL, $4, $5)"));
-        self.run(insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.created_at).bind(file.expires_at))
+        self.execute(
+            insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.created_at).bind(file.expires_at),
+        )
     }
 
     /// Marks a file as completely written, which makes it visible.
     pub fn complete_file(&self, file: &File) -> DbFuture<'_, u64> {
-        self.run(completion_query(file))
+        self.execute(completion_query(file))
     }
 
     /// Returns the file with this ID if it belongs to `owner`, is complete and has not expired.
@@ -79,19 +81,21 @@ impl BatchStore {
 
     /// Expires a file immediately.
     pub fn expire_file(&self, id: Id) -> DbFuture<'_, u64> {
-        self.run(sql("UPDATE batch_files SET expires_at = 0 WHERE id = $1").bind(id))
+        self.execute(sql("UPDATE batch_files SET expires_at = 0 WHERE id = $1").bind(id))
     }
 
     /// Returns some of the expired files that no open batch reads, each with its size if it was written completely.
     pub fn files_to_purge(&self, now: u64) -> DbFuture<'_, Vec<(Id, Option<u64>)>> {
         let query = sql("SELECT id, bytes FROM batch_files WHERE purged_at IS NULL AND expires_at <= $1 \
                          AND id NOT IN (SELECT input_file FROM batches WHERE kept_until IS NULL) LIMIT $2");
-        self.fetch_all(query.bind(now).bind(PURGED_MAX), |row| Ok((row.bytes("id")?, row.optional_unsigned("bytes")?)))
+        self.fetch_all(query.bind(now).bind(PURGE_BATCH_SIZE), |row| {
+            Ok((row.bytes("id")?, row.optional_unsigned("bytes")?))
+        })
     }
 
     /// Records that a file's content has been deleted, and clears the file name.
     pub fn mark_purged(&self, id: Id, now: u64) -> DbFuture<'_, u64> {
-        self.run(sql("UPDATE batch_files SET purged_at = $2, filename = '' WHERE id = $1").bind(id).bind(now))
+        self.execute(sql("UPDATE batch_files SET purged_at = $2, filename = '' WHERE id = $1").bind(id).bind(now))
     }
 
     /// Returns the IDs in `ids` whose files have been purged.
@@ -103,7 +107,7 @@ impl BatchStore {
 
     /// Deletes the rows of files that were purged earlier than `before`.
     pub fn delete_purged_files(&self, before: u64) -> DbFuture<'_, u64> {
-        self.run(sql("DELETE FROM batch_files WHERE purged_at < $1").bind(before))
+        self.execute(sql("DELETE FROM batch_files WHERE purged_at < $1").bind(before))
     }
 }
 

@@ -20,7 +20,7 @@ const LINES_PER_QUERY: usize = 512;
 const SENT_PER_UPDATE: usize = 8;
 
 /// The maximum number of lines that are read at a time. `READ_BYTES_MAX` limits the size of their results.
-const READ_MAX: u64 = 1_000;
+const READ_LINES_MAX: u64 = 1_000;
 const READ_BYTES_MAX: u64 = 8 << 20;
 
 /// The time for which a batch keeps waiting for lines at a provider after its completion window has ended.
@@ -32,7 +32,7 @@ pub struct NewLine {
     /// The client's ID for the line, as a JSON string.
     pub custom_id: String,
     /// The byte offset of the line in the file.
-    pub start: u64,
+    pub offset: u64,
     /// The length of the line.
     pub bytes: u64,
 }
@@ -43,12 +43,12 @@ pub struct Line {
     /// The zero-based index of the line.
     pub number: u64,
     /// The byte offset of the line in the file.
-    pub start: u64,
+    pub offset: u64,
     /// The length of the line.
     pub bytes: u64,
     /// The ID of the provider's batch that contains the line. It is empty if the provider returned no response for the
     /// line.
-    pub remote: Option<String>,
+    pub remote_batch_id: Option<String>,
 }
 
 /// The result of one line, as a worker reports it.
@@ -68,25 +68,25 @@ pub struct Report {
     /// The ID of the worker.
     pub worker: u64,
     /// The worker's identity, which is set on its first turn.
-    pub joins: Option<Worker>,
+    pub joining_worker: Option<Worker>,
     /// The results of finished lines.
     pub results: Vec<LineResult>,
     /// The lines that the worker releases without having sent them upstream.
-    pub given_back: Vec<u64>,
+    pub released_lines: Vec<u64>,
     /// The lines for which a provider's batch service returned no response.
-    pub unanswered: Vec<u64>,
+    pub lines_without_response: Vec<u64>,
     /// A change to the paused state: `Some(Some(reason))` pauses the batch, `Some(None)` resumes it, and `None` changes
     /// nothing.
     pub paused: Option<Option<String>>,
     /// All lines that the worker knows it holds, set after a turn with an unknown outcome. Any other lines assigned to
     /// the worker are released.
-    pub holds: Option<BTreeSet<u64>>,
+    pub held_lines: Option<BTreeSet<u64>>,
     /// The number of lines to claim.
-    pub wanted: u64,
+    pub claim_count: u64,
     /// The exclusive upper bound on the indexes of the lines to claim.
-    pub before: u64,
+    pub claim_before: u64,
     /// Whether the worker releases all its lines and leaves the batch.
-    pub leaves: bool,
+    pub is_leaving: bool,
     /// The current time.
     pub now: u64,
 }
@@ -97,7 +97,7 @@ pub struct WorkAssignment {
     /// The current state of the batch. A worker that is missing from the batch's workers has been declared dead.
     pub batch: Batch,
     /// The lines that the worker has claimed.
-    pub taken: Vec<Line>,
+    pub claimed_lines: Vec<Line>,
 }
 
 /// The stored result of a line, as it is read when the batch ends.
@@ -108,20 +108,20 @@ pub struct StoredResult {
     /// The client's ID for the line, as a JSON string.
     pub custom_id: String,
     /// The outcome of the line.
-    pub written: StoredOutcome,
+    pub outcome: StoredOutcome,
 }
 
 /// The outcome of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredOutcome {
     /// A successful response.
-    Answer(Vec<u8>),
+    Response(Vec<u8>),
     /// An error response.
     Error(Vec<u8>),
     /// Two nodes died while an upstream request for the line was in flight.
     Lost,
     /// The line did not run.
-    Nothing,
+    NotRun,
 }
 
 impl BatchStore {
@@ -130,7 +130,7 @@ impl BatchStore {
         self.with_database(move |database| async move {
             let Some((mut tx, mut batch)) = lock(database, id).await? else { return Ok(None) };
             if batch.progress.ended_at.is_some() {
-                return Ok(Some(WorkAssignment { batch, taken: Vec::new() }));
+                return Ok(Some(WorkAssignment { batch, claimed_lines: Vec::new() }));
             }
             record_heartbeat(&mut tx, &mut batch, report).await?;
             let mut claimed = Vec::new();
@@ -141,10 +141,10 @@ impl BatchStore {
                 if let Some(paused) = report.paused.as_ref().filter(|_| progress.ending.is_none()) {
                     progress.paused.clone_from(paused);
                 }
-                if report.now >= batch.terms.expires_at && progress.totals.done() < batch.terms.lines {
-                    progress.close(EndReason::Expired, report.now);
+                if report.now >= batch.params.expires_at && progress.totals.done() < batch.params.lines {
+                    progress.stop_new_lines(EndReason::Expired, report.now);
                 }
-                if report.wanted > 0 && progress.workers.contains_key(&report.worker) {
+                if report.claim_count > 0 && progress.workers.contains_key(&report.worker) {
                     claimed = claim_lines(&mut tx, &batch, report).await?;
                 }
                 if is_finished(&mut tx, &batch, report.now).await? {
@@ -152,7 +152,7 @@ impl BatchStore {
                 }
             }
             commit(tx, &batch).await?;
-            Ok(Some(WorkAssignment { batch, taken: claimed }))
+            Ok(Some(WorkAssignment { batch, claimed_lines: claimed }))
         })
     }
 
@@ -207,7 +207,7 @@ impl BatchStore {
                              WHERE batch_id = $1 AND line >= $2 ORDER BY line LIMIT $3");
             let mut end = from;
             let mut bytes = 0;
-            for row in database.fetch_all(sizes.bind(id).bind(from).bind(READ_MAX)).await? {
+            for row in database.fetch_all(sizes.bind(id).bind(from).bind(READ_LINES_MAX)).await? {
                 if bytes < READ_BYTES_MAX {
                     (end, bytes) = (row.unsigned("line")? + 1, bytes + row.unsigned("bytes")?);
                 }
@@ -237,7 +237,7 @@ pub(super) async fn insert(tx: &mut DbTransaction, id: Id, lines: &[NewLine]) ->
         let mut values: Vec<Value> = Vec::with_capacity(5 * lines.len());
         for line in lines {
             values.extend([id.into(), Value::from(number), line.custom_id.as_str().into()]);
-            values.extend([line.start, line.bytes].map(Value::from));
+            values.extend([line.offset, line.bytes].map(Value::from));
             number += 1_u64;
         }
         values
@@ -256,7 +256,7 @@ pub(super) async fn insert(tx: &mut DbTransaction, id: Id, lines: &[NewLine]) ->
 /// Records a worker's join, heartbeat or departure. When a node's new process joins, the workers of its earlier
 /// processes are declared dead immediately.
 async fn record_heartbeat(tx: &mut DbTransaction, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
-    if let Some(this_worker) = report.joins {
+    if let Some(this_worker) = report.joining_worker {
         let is_earlier = |known: &Worker| known.node == this_worker.node && known.process != this_worker.process;
         let workers = batch.progress.workers.iter();
         let earlier: Vec<u64> = workers.filter(|(_, known)| is_earlier(known)).map(|(&worker, _)| worker).collect();
@@ -265,7 +265,7 @@ async fn record_heartbeat(tx: &mut DbTransaction, batch: &mut Batch, report: &Re
         }
         batch.progress.workers.insert(report.worker, this_worker);
     }
-    if report.leaves {
+    if report.is_leaving {
         batch.progress.workers.remove(&report.worker);
     }
     if let Some(this_worker) = batch.progress.workers.get_mut(&report.worker) {
@@ -307,7 +307,7 @@ async fn store_results(tx: &mut DbTransaction, batch: &mut Batch, results: &[Lin
                 let text = encryption::encrypt(&encryption_context(batch.id, result.number), &result.text);
                 [result.number.into(), state.into(), Value::Bytes(Some(text))]
             }
-            None => [Value::from(-1_i64), Value::Whole(None), Value::Bytes(None)],
+            None => [Value::from(-1_i64), Value::Integer(None), Value::Bytes(None)],
         });
         let update = sql(&UPDATE_SQL).bind(batch.id).bind_all(values.collect::<Vec<_>>());
         for row in tx.fetch_all(update).await? {
@@ -326,20 +326,22 @@ async fn release_lines(tx: &mut DbTransaction, id: Id, report: &Report) -> Resul
     const RELEASE_REMOTE_SQL: &str = "UPDATE batch_lines SET state = 0, remote = '' \
                               WHERE batch_id = $513 AND line IN ({}) AND worker = $514 AND state + 0 = 1";
     let mut unknown = Vec::new();
-    if let Some(held_lines) = &report.holds {
+    if let Some(held_lines) = &report.held_lines {
         let all = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 AND worker = $2");
         for row in tx.fetch_all(all.bind(id).bind(report.worker)).await? {
             unknown.extend(Some(row.unsigned("line")?).filter(|line| !held_lines.contains(line)));
         }
     }
-    for (text, lines) in
-        [(RELEASE_SQL, &unknown), (RELEASE_SQL, &report.given_back), (RELEASE_REMOTE_SQL, &report.unanswered)]
-    {
+    for (text, lines) in [
+        (RELEASE_SQL, &unknown),
+        (RELEASE_SQL, &report.released_lines),
+        (RELEASE_REMOTE_SQL, &report.lines_without_response),
+    ] {
         for lines in lines.chunks(LINES_PER_QUERY) {
             tx.run(query_for_lines(text, lines).bind(id).bind(report.worker)).await?;
         }
     }
-    if report.leaves {
+    if report.is_leaving {
         let all =
             sql("UPDATE batch_lines SET state = 0, is_sent = 0 WHERE batch_id = $1 AND state = 1 AND worker = $2");
         tx.run(all.bind(id).bind(report.worker)).await?;
@@ -351,7 +353,7 @@ async fn release_lines(tx: &mut DbTransaction, id: Id, report: &Report) -> Resul
 /// their usage must still be recorded.
 async fn claim_lines(tx: &mut DbTransaction, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
     let (which, before) = match batch.progress.ending {
-        None => ("", report.before),
+        None => ("", report.claim_before),
         Some(_) if may_have_remote(batch, report.now) => ("AND remote <> ''", u64::MAX),
         Some(_) => return Ok(Vec::new()),
     };
@@ -360,11 +362,11 @@ async fn claim_lines(tx: &mut DbTransaction, batch: &Batch, report: &Report) -> 
          WHERE batch_id = $1 AND state = 0 AND line < $2 {which} ORDER BY line LIMIT $3"
     );
     let mut claimed = Vec::new();
-    for row in tx.fetch_all(dynamic_sql(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
+    for row in tx.fetch_all(dynamic_sql(first).bind(batch.id).bind(before).bind(report.claim_count)).await? {
         let number = row.unsigned("line")?;
         let start = row.unsigned("start")?;
         let bytes = row.unsigned("bytes")?;
-        claimed.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
+        claimed.push(Line { number, offset: start, bytes, remote_batch_id: row.optional_text("remote")? });
     }
     if let Some((first, last)) = claimed.first().zip(claimed.last()) {
         let update = format!(
@@ -376,18 +378,18 @@ async fn claim_lines(tx: &mut DbTransaction, batch: &Batch, report: &Report) -> 
 }
 
 fn may_have_remote(batch: &Batch, now: u64) -> bool {
-    batch.progress.service.is_some() && now < batch.terms.expires_at + REMOTE_GRACE_US
+    batch.progress.service.is_some() && now < batch.params.expires_at + REMOTE_GRACE_US
 }
 
 /// Returns whether the batch expects no more results.
 async fn is_finished(tx: &mut DbTransaction, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
-    if batch.progress.totals.done() >= batch.terms.lines {
+    if batch.progress.totals.done() >= batch.params.lines {
         return Ok(true);
     }
     if batch.progress.ending.is_none() {
         return Ok(false);
     }
-    if now >= batch.terms.expires_at + REMOTE_GRACE_US {
+    if now >= batch.params.expires_at + REMOTE_GRACE_US {
         return Ok(true);
     }
     let claimed = sql("SELECT line FROM batch_lines WHERE batch_id = $1 AND state = 1 LIMIT 1");
@@ -414,10 +416,10 @@ fn read_result(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
         decrypted.map_err(|_| decode_error("result", "is encrypted with a key that this node does not have"))
     };
     let outcome = match row.unsigned("state")? {
-        2 => StoredOutcome::Answer(text()?),
+        2 => StoredOutcome::Response(text()?),
         3 => StoredOutcome::Error(text()?),
         4 => StoredOutcome::Lost,
-        _ => StoredOutcome::Nothing,
+        _ => StoredOutcome::NotRun,
     };
-    Ok(StoredResult { number, custom_id: row.text("custom_id")?, written: outcome })
+    Ok(StoredResult { number, custom_id: row.text("custom_id")?, outcome })
 }

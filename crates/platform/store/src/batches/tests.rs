@@ -18,14 +18,17 @@ async fn on_both(test: impl AsyncFn(&BatchStore)) {
 
 async fn begin(store: &BatchStore, lines: u64) {
     let terms = BatchParams { lines, bytes: 10 * lines, expires_at: 1_000, ..BatchParams::default() };
-    let line = |at: u64| NewLine { custom_id: format!("\"{at}\""), start: 10 * at, bytes: 10 };
+    let line = |at: u64| NewLine { custom_id: format!("\"{at}\""), offset: 10 * at, bytes: 10 };
     let lines: Vec<_> = (0..lines).map(line).collect();
-    store.create(&Batch { id: ID, input_file: [1; 16], terms, ..Batch::default() }, &lines, None).await.unwrap();
+    store
+        .create(&Batch { id: ID, input_file: [1; 16], params: terms, ..Batch::default() }, &lines, None)
+        .await
+        .unwrap();
 }
 
 fn joins(worker: u64, wanted: u64) -> Report {
     let joins = Some(Worker { node: worker, process: worker, beat: 0 });
-    Report { worker, joins, wanted, before: u64::MAX, ..Report::default() }
+    Report { worker, joining_worker: joins, claim_count: wanted, claim_before: u64::MAX, ..Report::default() }
 }
 
 fn answers(worker: u64, lines: impl IntoIterator<Item = u64>) -> Report {
@@ -39,7 +42,7 @@ async fn turn(store: &BatchStore, report: Report) -> WorkAssignment {
 }
 
 fn numbers(turn: &WorkAssignment) -> Vec<u64> {
-    turn.taken.iter().map(|line| line.number).collect()
+    turn.claimed_lines.iter().map(|line| line.number).collect()
 }
 
 async fn sent(store: &BatchStore, worker: u64, lines: &[u64], is_sent: bool) -> Vec<u64> {
@@ -53,7 +56,7 @@ async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
     on_both(async |store| {
         begin(store, 503).await;
         assert_eq!(numbers(&turn(store, joins(1, 3)).await), [0, 1, 2]);
-        let unheard = turn(store, Report { holds: Some([0].into()), joins: None, ..joins(1, 2) }).await;
+        let unheard = turn(store, Report { held_lines: Some([0].into()), joining_worker: None, ..joins(1, 2) }).await;
         assert_eq!(numbers(&unheard), [1, 2]);
         store.mark_worker_dead(ID, 1, 1).await.unwrap();
         assert_eq!(numbers(&turn(store, joins(2, 1)).await), [3], "it has had a turn since");
@@ -65,21 +68,21 @@ async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
         assert!(sent(store, 1, &[1], true).await.is_empty());
         assert_eq!(sent(store, 3, &(1..20).collect::<Vec<_>>(), true).await, [1, 2]);
         // The first worker was not dead, only slow.
-        let late = turn(store, Report { wanted: 5, before: 9, ..answers(1, [0]) }).await;
-        assert!(late.taken.is_empty());
+        let late = turn(store, Report { claim_count: 5, claim_before: 9, ..answers(1, [0]) }).await;
+        assert!(late.claimed_lines.is_empty());
         assert_eq!(turn(store, answers(3, [0])).await.batch.progress.totals.cost, 5);
         // When node 3 restarts, line 1 has been sent twice and line 2 once.
-        let next = Report { joins: Some(Worker { node: 3, process: 9, beat: 0 }), ..joins(4, 600) };
+        let next = Report { joining_worker: Some(Worker { node: 3, process: 9, beat: 0 }), ..joins(4, 600) };
         let rest = turn(store, next).await;
         assert_eq!((numbers(&rest)[..2].to_vec(), rest.batch.progress.totals.failed), (vec![2, 4], 1));
         assert_eq!(turn(store, answers(4, numbers(&rest))).await.batch.status(), "in_progress");
         assert_eq!(turn(store, answers(2, [3])).await.batch.status(), "finalizing");
 
         let results = store.results(ID, 0).await.unwrap();
-        let written: Vec<_> = results[..3].iter().map(|result| result.written.clone()).collect();
+        let written: Vec<_> = results[..3].iter().map(|result| result.outcome.clone()).collect();
         assert_eq!(
             written,
-            [StoredOutcome::Answer(b"by 1".to_vec()), StoredOutcome::Lost, StoredOutcome::Answer(b"by 4".to_vec())]
+            [StoredOutcome::Response(b"by 1".to_vec()), StoredOutcome::Lost, StoredOutcome::Response(b"by 4".to_vec())]
         );
         assert_eq!((results.len(), results[502].custom_id.as_str()), (503, "\"502\""));
         assert!(
@@ -97,17 +100,19 @@ async fn an_expiring_batch_waits_for_running_and_provider_side_lines() {
     on_both(async |store| {
         begin(store, 5).await;
         store.update_progress(ID, |progress| progress.service = Some("there".to_owned())).await.unwrap();
-        assert_eq!(numbers(&turn(store, Report { before: 3, ..joins(1, 9) }).await), [0, 1, 2]);
+        assert_eq!(numbers(&turn(store, Report { claim_before: 3, ..joins(1, 9) }).await), [0, 1, 2]);
         store.set_remote_id(ID, &[1, 2], "b").await.unwrap();
-        turn(store, Report { leaves: true, ..answers(1, [0]) }).await;
+        turn(store, Report { is_leaving: true, ..answers(1, [0]) }).await;
         let late = turn(store, Report { now: 1_000, ..joins(2, 9) }).await;
         assert_eq!((numbers(&late), late.batch.progress.finalizing_at), (vec![1, 2], None));
-        assert_eq!(late.taken[0].remote.as_deref(), Some("b"));
-        let last = turn(store, Report { unanswered: vec![2], wanted: 9, now: 1_001, ..answers(2, [1]) }).await;
+        assert_eq!(late.claimed_lines[0].remote_batch_id.as_deref(), Some("b"));
+        let last =
+            turn(store, Report { lines_without_response: vec![2], claim_count: 9, now: 1_001, ..answers(2, [1]) })
+                .await;
         assert_eq!((numbers(&last), last.batch.progress.finalizing_at), (vec![], Some(1_001)));
         assert!(store.end(ID, &[None, None], 1_002, 5_000).await.unwrap());
         let listed =
-            store.batches(Some((Id::default(), Dialect::Openai)), Page { most: 5, ..Page::default() }, 0).await;
+            store.batches(Some((Id::default(), Dialect::Openai)), Page { limit: 5, ..Page::default() }, 0).await;
         assert_eq!(listed.unwrap()[0].status(), "expired");
         assert!(store.interactive_usage(&["m".to_owned()], 0..24).await.unwrap().is_empty());
     })
@@ -121,7 +126,7 @@ async fn a_file_belongs_to_its_owner_until_expiry_and_is_purged_when_unused() {
         store.register_file(&file).await.unwrap();
         assert_eq!(store.file(file.owner, file.id, 0).await.unwrap(), None, "it is being written");
         store.complete_file(&file).await.unwrap();
-        let page = Page { most: 5, ..Page::default() };
+        let page = Page { limit: 5, ..Page::default() };
         assert_eq!(store.files(file.owner, ["batch", ""], page, 99).await.unwrap(), std::slice::from_ref(&file));
         assert_eq!(store.bytes_used_by(file.key_id, 99).await.unwrap(), 65_536);
         assert_eq!(store.file([3; 16], file.id, 0).await.unwrap(), None);
@@ -145,7 +150,7 @@ fn the_estimate_uses_prompt_length_and_response_count() {
     let totals =
         Totals { answered: 100, bytes: 1_000, answered_bytes: 1_000, cost: 300, here, at_service, ..Totals::default() };
     let terms = BatchParams { lines: 300, bytes: 11_000, ..BatchParams::default() };
-    let mut batch = Batch { terms, progress: Progress { totals, ..Progress::default() }, ..Batch::default() };
+    let mut batch = Batch { params: terms, progress: Progress { totals, ..Progress::default() }, ..Batch::default() };
     assert_eq!(batch.estimate(), Some(300 + 1_000 + 400));
     batch.progress.service = Some("there".to_owned());
     assert_eq!(batch.estimate(), Some(300 + 500 + 200));

@@ -21,15 +21,15 @@ type Changes = BTreeMap<(Owner, u64), i64>;
 /// This node's view of the space used by stored responses.
 #[derive(Debug, Default)]
 pub(super) struct Space {
-    known: Mutex<StoredSizes>,
+    sizes: Mutex<StoredSizes>,
     /// A lock that is held while the sizes are written to the database and read back.
-    settling: tokio::sync::Mutex<()>,
+    flush_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct StoredSizes {
-    is_read: bool,
-    held: HashMap<Owner, u64>,
+    is_loaded: bool,
+    bytes_by_key: HashMap<Owner, u64>,
     total: u64,
     /// The changes that have not been written to the database yet.
     unwritten: Changes,
@@ -38,19 +38,19 @@ struct StoredSizes {
 impl Space {
     /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
     pub(super) fn bytes_to_free(&self, owner: Owner, size: u64, max_bytes: u64) -> Option<u64> {
-        let sizes = self.known.lock();
-        bytes_to_free(sizes.held.get(&owner).copied().unwrap_or(0), sizes.total, size, max_bytes)
+        let sizes = self.sizes.lock();
+        bytes_to_free(sizes.bytes_by_key.get(&owner).copied().unwrap_or(0), sizes.total, size, max_bytes)
     }
 
     /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
     pub(super) fn excess(&self, size: u64, max_bytes: u64) -> u64 {
-        (self.known.lock().total + size).saturating_sub(max_bytes - reserve(max_bytes))
+        (self.sizes.lock().total + size).saturating_sub(max_bytes - reserve(max_bytes))
     }
 
     /// Records a size change for a response created at `created_wall_us`. Returns whether this is the first unwritten
     /// change.
     pub(super) fn record_change(&self, owner: Owner, created_wall_us: u64, bytes: i64) -> bool {
-        let mut sizes = self.known.lock();
+        let mut sizes = self.sizes.lock();
         let is_first = sizes.unwritten.is_empty();
         *sizes.unwritten.entry((owner, created_wall_us / HOUR_US)).or_default() += bytes;
         sizes.change(owner, bytes);
@@ -59,23 +59,23 @@ impl Space {
 
     /// Loads the sizes from the database, unless they are already loaded.
     pub(super) async fn ensure_loaded(&self, database: &Database) -> Result<(), sqlx::Error> {
-        if self.known.lock().is_read {
+        if self.sizes.lock().is_loaded {
             return Ok(());
         }
-        let _only_one = self.settling.lock().await;
-        if self.known.lock().is_read { Ok(()) } else { self.write_and_read(database).await }
+        let _only_one = self.flush_lock.lock().await;
+        if self.sizes.lock().is_loaded { Ok(()) } else { self.write_and_read(database).await }
     }
 
     /// Writes this node's changes to the database and reads the totals of all nodes.
     pub(super) async fn flush(&self, database: &Database) -> Result<(), sqlx::Error> {
-        let _only_one = self.settling.lock().await;
+        let _only_one = self.flush_lock.lock().await;
         self.write_and_read(database).await
     }
 
     async fn write_and_read(&self, database: &Database) -> Result<(), sqlx::Error> {
-        let unwritten = std::mem::take(&mut self.known.lock().unwritten);
+        let unwritten = std::mem::take(&mut self.sizes.lock().unwritten);
         if let Err(error) = write_sizes(database, &unwritten).await {
-            let mut sizes = self.known.lock();
+            let mut sizes = self.sizes.lock();
             for (key_and_hour, bytes) in unwritten {
                 *sizes.unwritten.entry(key_and_hour).or_default() += bytes;
             }
@@ -85,9 +85,10 @@ impl Space {
         let sums = database.fetch_all(sums).await?;
         let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.unsigned("bytes")?)));
         let held = sums.collect::<Result<HashMap<Owner, u64>, sqlx::Error>>()?;
-        let mut sizes = self.known.lock();
+        let mut sizes = self.sizes.lock();
         let unwritten = std::mem::take(&mut sizes.unwritten);
-        *sizes = StoredSizes { is_read: true, total: held.values().sum(), held, unwritten: Changes::new() };
+        *sizes =
+            StoredSizes { is_loaded: true, total: held.values().sum(), bytes_by_key: held, unwritten: Changes::new() };
         // Reapply the changes that were made during the database operations.
         unwritten.iter().for_each(|((owner, _), bytes)| sizes.change(*owner, *bytes));
         sizes.unwritten = unwritten;
@@ -97,12 +98,12 @@ impl Space {
 
 impl StoredSizes {
     fn change(&mut self, owner: Owner, bytes: i64) {
-        let held = self.held.entry(owner).or_default();
+        let held = self.bytes_by_key.entry(owner).or_default();
         let before = *held;
         *held = held.saturating_add_signed(bytes);
         self.total = (self.total + *held).saturating_sub(before);
         if *held == 0 {
-            self.held.remove(&owner);
+            self.bytes_by_key.remove(&owner);
         }
     }
 }

@@ -27,13 +27,13 @@ type CachedLimits = Option<(TenantLimits, Vec<ModelQuotas>)>;
 #[derive(Debug)]
 pub struct Budgets<'a> {
     identity: &'a Identity,
-    known: HashMap<Scope, CachedLimits>,
+    cache: HashMap<Scope, CachedLimits>,
 }
 
 impl<'a> Budgets<'a> {
     /// Creates an empty cache.
     pub fn new(identity: &'a Identity) -> Self {
-        Self { identity, known: HashMap::new() }
+        Self { identity, cache: HashMap::new() }
     }
 
     /// Returns the limits that the ledger enforces for a budget's tenant, or `None` if the tenant no longer exists.
@@ -67,7 +67,7 @@ impl<'a> Budgets<'a> {
                 .filter(|kind| kind.is_budget() && counted_windows.get(*kind) + 1 >= now.get(*kind))
             {
                 let has_counted = |group: &&ModelQuotas| {
-                    group.counted_since(kind).is_some_and(|since| since <= call.place.started_at)
+                    group.counted_since(kind).is_some_and(|since| since <= call.cursor.started_at)
                         && names.iter().any(|name| group.patterns().allows(name))
                 };
                 let own = (call.counted.quotas & CountedQuotas::bit(owner.kind, kind) != 0).then_some(owner);
@@ -79,7 +79,7 @@ impl<'a> Budgets<'a> {
     }
 
     async fn load(&mut self, owner: Scope) -> Result<&CachedLimits, StoreError> {
-        let vacant = match self.known.entry(owner) {
+        let vacant = match self.cache.entry(owner) {
             Entry::Occupied(known) => return Ok(known.into_mut()),
             Entry::Vacant(vacant) => vacant,
         };

@@ -47,7 +47,7 @@ impl PriceHistory {
 /// The fields of a usage record that are relevant to pricing.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
-    pub(super) place: UsageCursor,
+    pub(super) cursor: UsageCursor,
     /// The IDs of the request's key, user and team.
     pub(super) owners: [Option<[u8; 16]>; 3],
     pub(super) pool: String,
@@ -56,7 +56,7 @@ pub(super) struct Call {
     pub(super) tag: Option<String>,
     /// The input and output token counts.
     pub(super) tokens: [u64; 2],
-    pub(super) billed: Option<BillingDetails>,
+    pub(super) billing_details: Option<BillingDetails>,
     pub(super) is_unpriced: bool,
     /// The cost, including all corrections so far.
     pub(super) cost_nano_usd: i64,
@@ -70,7 +70,7 @@ pub(super) struct Cost {
     /// Whether the cost is an estimate, because the record lacks some billing details.
     pub(super) is_estimated: bool,
     /// Whether the request was unpriced before and now has a price.
-    pub(super) is_mended: bool,
+    pub(super) is_newly_priced: bool,
 }
 
 /// A request and its new cost.
@@ -79,7 +79,7 @@ pub(super) struct RepricedCall<'a> {
     pub(super) call: &'a Call,
     pub(super) cost: Cost,
     /// If the request's month is closed, that month and the month in which the difference is recorded.
-    pub(super) carried: Option<(String, String)>,
+    pub(super) carry_over: Option<(String, String)>,
 }
 
 /// The effect of a correction on the requests of one month.
@@ -109,10 +109,10 @@ impl MonthChange {
 pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost> {
     let [prompt, completion] = call.tokens;
     let old_cost = u64::try_from(call.cost_nano_usd).ok().filter(|old_cost| *old_cost <= COST_MAX)?;
-    let billed = call.billed.clone().unwrap_or_default();
+    let billed = call.billing_details.clone().unwrap_or_default();
     let (usage, terms) = billed.usage(prompt, completion)?;
     let by = |price: &Price| u128::from(price.bill(&usage, terms).nano_usd);
-    let nano_usd = match (&call.billed, old.map_or(0, by)) {
+    let nano_usd = match (&call.billing_details, old.map_or(0, by)) {
         // Sub-requests to other models keep their cost.
         (Some(_), _) => by(new) + u128::from(billed.sub_call_nano_usd()),
         (None, 0) if old_cost == 0 => by(new),
@@ -126,7 +126,7 @@ pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost
     let is_newly_priced = call.is_unpriced && !lacks(new) && old.is_none_or(lacks);
     (nano_usd != call.cost_nano_usd || is_newly_priced).then_some(Cost {
         nano_usd,
-        is_estimated: call.billed.is_none(),
-        is_mended: is_newly_priced,
+        is_estimated: call.billing_details.is_none(),
+        is_newly_priced,
     })
 }

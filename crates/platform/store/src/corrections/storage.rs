@@ -35,7 +35,7 @@ pub struct Correction {
     /// The number of completed passes through the requests.
     pub passes: u64,
     /// The position of the last request that was processed.
-    pub place: UsageCursor,
+    pub cursor: UsageCursor,
     pub(super) prices_before: BTreeMap<u64, Price>,
 }
 
@@ -48,7 +48,7 @@ impl Correction {
             model: new.model.clone(),
             valid_from: new.valid_from,
             passes: 0,
-            place: cursor,
+            cursor,
             prices_before: BTreeMap::new(),
         }
     }
@@ -75,7 +75,7 @@ impl Correction {
             model: row.text("model")?,
             valid_from: row.unsigned("valid_from")?,
             passes: row.unsigned("passes")?,
-            place: UsageCursor { started_at: row.unsigned("place_at")?, request_id: row.text("place_id")? },
+            cursor: UsageCursor { started_at: row.unsigned("place_at")?, request_id: row.text("place_id")? },
             prices_before: serde_json::from_str(&row.text("prices_before")?)
                 .map_err(|_| decode_error("prices_before", "is not a valid list of prices"))?,
         })
@@ -133,8 +133,8 @@ pub(super) async fn page(
          AND (pool IN ($5, $6) OR model IN ($5, $6{others})) AND provider NOT LIKE 'marketplace/%' ORDER BY started_at, request_id LIMIT {PAGE_SIZE}"
     ));
     let query = query
-        .bind(correction.place.started_at)
-        .bind(correction.place.request_id.as_str())
+        .bind(correction.cursor.started_at)
+        .bind(correction.cursor.request_id.as_str())
         .bind(until)
         .bind(correction.id)
         .bind_all(correction.names().map(Value::from));
@@ -142,14 +142,14 @@ pub(super) async fn page(
         let windows =
             Windows { day: row.unsigned("day")?, month: row.unsigned("month")?, quarter: row.unsigned("quarter")? };
         Ok(Call {
-            place: UsageCursor { started_at: row.unsigned("started_at")?, request_id: row.text("request_id")? },
+            cursor: UsageCursor { started_at: row.unsigned("started_at")?, request_id: row.text("request_id")? },
             owners: [row.optional_bytes("key_id")?, row.optional_bytes("user_id")?, row.optional_bytes("team_id")?],
             pool: row.text("pool")?,
             model: row.text("model")?,
             provider: row.text("provider")?,
             tag: row.optional_text("tag")?,
             tokens: [row.unsigned("prompt_tokens")?, row.unsigned("completion_tokens")?],
-            billed: row.optional_text("billed")?.as_deref().and_then(BillingDetails::parse),
+            billing_details: row.optional_text("billed")?.as_deref().and_then(BillingDetails::parse),
             is_unpriced: row.optional_text("incomplete")?.as_deref() == Some("unpriced"),
             cost_nano_usd: row.signed("cost")?,
             counted: CountedQuotas { windows, quotas: row.unsigned("counted")? },
@@ -196,10 +196,10 @@ pub(super) async fn write(
     }
     // For each record ID: the cost to add, and the amounts to subtract from the request count and the incomplete count.
     let mut added: BTreeMap<String, [i64; 3]> = BTreeMap::new();
-    for RepricedCall { call, cost, carried } in repriced {
+    for RepricedCall { call, cost, carry_over: carried } in repriced {
         let delta = cost.nano_usd - call.cost_nano_usd;
         let Some(months) = carried else {
-            added.insert(call.place.request_id.clone(), [delta, 0, cost.is_mended.into()]);
+            added.insert(call.cursor.request_id.clone(), [delta, 0, cost.is_newly_priced.into()]);
             continue;
         };
         let (id, insert) = adjustment_record(correction, call, months);
@@ -251,9 +251,9 @@ async fn mark_corrected(
          WHERE request_id = d.id AND coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) - d.was = 0 AND coalesce(corrected_by, 0) < $1",
         values_cte("id, was, carried", repriced.len())
     ));
-    let values = repriced.iter().flat_map(|RepricedCall { call, cost, carried }| {
+    let values = repriced.iter().flat_map(|RepricedCall { call, cost, carry_over: carried }| {
         let carried = if carried.is_some() { cost.nano_usd - call.cost_nano_usd } else { 0 };
-        [call.place.request_id.as_str().into(), call.cost_nano_usd.into(), carried.into()]
+        [call.cursor.request_id.as_str().into(), call.cost_nano_usd.into(), carried.into()]
     });
     Ok(tx.run(update.bind(correction.id).bind_all(values)).await? == repriced.len() as u64)
 }
@@ -282,7 +282,7 @@ async fn apply_deltas(tx: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>
     if added.is_empty() {
         return Ok(());
     }
-    let deltas_cte = values_cte("id, delta, uncalled, mended", added.len());
+    let deltas_cte = values_cte("id, delta, uncalled, resolved", added.len());
     let totals_updates = [
         ("usage_quarters", [QUARTER, GROUP, "e.day"], "s.quarter = x.a AND s.group_id = x.b AND s.day = x.c"),
         ("usage_days", ["e.started_at / 86400000000", GROUP, "length($1)"], "s.utc_day = x.a AND s.group_id = x.b"),
@@ -295,13 +295,13 @@ async fn apply_deltas(tx: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>
     let totals_updates = totals_updates.map(|(table, [a, b, c], same)| {
         format!(
             "{deltas_cte} UPDATE {table} AS s SET cost_nano_usd = s.cost_nano_usd + x.delta, calls = s.calls - x.uncalled, \
-             incomplete = s.incomplete - x.mended FROM (SELECT {a} AS a, {b} AS b, {c} AS c, sum(d.delta) AS delta, sum(d.uncalled) AS uncalled, \
-             sum(d.mended) AS mended FROM d JOIN usage_entries AS e ON e.request_id = d.id GROUP BY 1, 2, 3) AS x WHERE {same}"
+             incomplete = s.incomplete - x.resolved FROM (SELECT {a} AS a, {b} AS b, {c} AS c, sum(d.delta) AS delta, sum(d.uncalled) AS uncalled, \
+             sum(d.resolved) AS resolved FROM d JOIN usage_entries AS e ON e.request_id = d.id GROUP BY 1, 2, 3) AS x WHERE {same}"
         )
     });
     let records_update = format!(
         "{deltas_cte} UPDATE usage_entries SET cost_nano_usd = coalesce(cost_nano_usd, 0) + d.delta, \
-         incomplete = CASE WHEN d.mended = 0 THEN incomplete END FROM d WHERE request_id = d.id"
+         incomplete = CASE WHEN d.resolved = 0 THEN incomplete END FROM d WHERE request_id = d.id"
     );
     for text in totals_updates.into_iter().chain([records_update]) {
         let values = added

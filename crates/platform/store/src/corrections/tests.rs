@@ -42,7 +42,7 @@ fn call(number: u64, at: u64) -> (Intent, SettledAttempt) {
             prompt_tokens: 90,
             completion_tokens: 10,
             cost_nano_usd: cost,
-            billed,
+            billing_details: billed,
             incomplete,
             ..settled(100)
         },

@@ -56,7 +56,7 @@ pub enum RestoreError {
     },
     /// A line of the backup is malformed.
     #[error("line {0} of the database rows in the backup is corrupt")]
-    Broken(usize),
+    Malformed(usize),
     /// The database rejected the operation or is unavailable.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
@@ -107,7 +107,7 @@ impl Database {
         let mut counts = BTreeMap::new();
         let mut batch: Option<Batch> = None;
         for (at, line) in text.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.is_empty()) {
-            let broken = || RestoreError::Broken(at + 1);
+            let broken = || RestoreError::Malformed(at + 1);
             if line.starts_with(b"{") {
                 if let Some(mut batch) = batch.take() {
                     batch.write(&mut tx).await?;
@@ -164,11 +164,11 @@ impl Batch {
         for (cell, column) in cells.into_iter().zip(&self.columns) {
             let is_null = cell.is_null();
             let value = match column.kind {
-                ColumnType::Whole => Value::Whole(cell.as_i64()),
+                ColumnType::Integer => Value::Integer(cell.as_i64()),
                 ColumnType::Text => Value::Text(cell.as_str().map(str::to_owned)),
                 ColumnType::Bytes => Value::Bytes(cell.as_str().and_then(|text| hex::decode(text).ok())),
             };
-            let is_nothing = matches!(value, Value::Whole(None) | Value::Text(None) | Value::Bytes(None));
+            let is_nothing = matches!(value, Value::Integer(None) | Value::Text(None) | Value::Bytes(None));
             if is_nothing != is_null {
                 return None;
             }
@@ -194,7 +194,7 @@ async fn columns(tx: &mut DbTransaction, table: &'static str) -> Result<Vec<Colu
 
 fn cell(row: &Row, column: &Column) -> Result<serde_json::Value, sqlx::Error> {
     Ok(match column.kind {
-        ColumnType::Whole => row.optional_signed(&column.name)?.into(),
+        ColumnType::Integer => row.optional_signed(&column.name)?.into(),
         ColumnType::Text => row.optional_text(&column.name)?.into(),
         ColumnType::Bytes => row.optional_blob(&column.name)?.map(hex::encode).into(),
     })

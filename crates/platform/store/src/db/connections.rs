@@ -54,7 +54,7 @@ pub(super) struct ProbeConnection {
     idle: Arc<Mutex<Option<OpenConnection>>>,
     /// Held while a connection is opening, so that concurrent callers share one attempt.
     opening: Arc<tokio::sync::Mutex<()>>,
-    pub(super) chosen: ServerEpoch,
+    pub(super) epoch: ServerEpoch,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl ProbeConnection {
             return Ok(());
         }
         // Whatever broke the previous connection has probably broken the pooled ones too.
-        self.chosen.retire_connections();
+        self.epoch.retire_connections();
         let started_us = boot_us();
         let options = pool.connect_options();
         let this = self.clone();
@@ -88,7 +88,7 @@ impl ProbeConnection {
 
     /// Runs one query. If it fails or is canceled, the connection is closed.
     pub(super) async fn ping(&self) -> Result<(), sqlx::Error> {
-        let is_current = |opened: &OpenConnection| self.chosen.is_current_since(opened.started_us);
+        let is_current = |opened: &OpenConnection| self.epoch.is_current_since(opened.started_us);
         let mut opened =
             self.idle.lock().take().filter(is_current).ok_or(io::Error::from(io::ErrorKind::NotConnected))?;
         // Unlike a protocol-level ping, a query also reaches the server behind a pooler.

@@ -119,7 +119,7 @@ pub struct Database {
     /// The migration task, which keeps running when no caller waits for it.
     migrating: Arc<Mutex<Option<MigrationTask>>>,
     /// The task that keeps connections pointed at the writable server, if there are several hosts.
-    watch: Option<Arc<AbortOnDropHandle<()>>>,
+    host_watcher: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 type MigrationTask = JoinHandle<Result<(), DatabaseError>>;
@@ -173,7 +173,7 @@ impl Database {
         };
         if let Some(hosts) = hosts {
             hosts.select_primary().await;
-            database.watch = Some(Arc::new(hosts.watch(jobs)));
+            database.host_watcher = Some(Arc::new(hosts.watch(jobs)));
         }
         let first_probe = tokio::time::timeout(FIRST_CONNECT_TIMEOUT, database.measure_round_trip()).await;
         let is_reachable = matches!(first_probe, Ok(Ok(_)));
@@ -240,13 +240,22 @@ impl Database {
         let options = &all[0];
         let name = format!("{}/{}", addresses.join(","), options.get_database().unwrap_or(""));
         let probes = ProbeConnection::default();
-        let pools = Lane::ALL.map(|lane| connections::pool(options, lane.connections(), &probes.chosen));
-        let hosts = (all.len() > 1).then(|| Hosts { all, pools: pools.clone(), chosen: probes.chosen.clone() });
+        let pools = Lane::ALL.map(|lane| connections::pool(options, lane.connections(), &probes.epoch));
+        let hosts =
+            (all.len() > 1).then(|| Hosts { candidates: all, pools: pools.clone(), epoch: probes.epoch.clone() });
         Ok((Self::from_pools(Pools::Postgres(pools, probes), schema, name), hosts))
     }
 
     fn from_pools(pools: Pools, schema: Schema, name: String) -> Self {
-        Self { pools, schema, lane: Lane::Work, name, migrated: Arc::default(), migrating: Arc::default(), watch: None }
+        Self {
+            pools,
+            schema,
+            lane: Lane::Work,
+            name,
+            migrated: Arc::default(),
+            migrating: Arc::default(),
+            host_watcher: None,
+        }
     }
 
     /// Returns a handle to the same database that uses the connections of `lane`.
@@ -343,7 +352,7 @@ impl Database {
                 let migrated = migrate::postgres(&pool.connect_options(), self.schema, &self.name).await;
                 migrated.map_err(|migration_error| match migration_error {
                     MigrationError::Failed(source) => failed(source),
-                    MigrationError::Forgetful => DatabaseError::Pooler { name: self.name.clone() },
+                    MigrationError::IncompatiblePooler => DatabaseError::Pooler { name: self.name.clone() },
                 })
             }
         }

@@ -43,15 +43,15 @@ impl ServerEpoch {
 /// The candidate servers, and the connection pools that must point to the writable server.
 #[derive(Clone, Debug)]
 pub(super) struct Hosts {
-    pub(super) all: Vec<PgConnectOptions>,
+    pub(super) candidates: Vec<PgConnectOptions>,
     pub(super) pools: [PgPool; 3],
-    pub(super) chosen: ServerEpoch,
+    pub(super) epoch: ServerEpoch,
 }
 
 impl Hosts {
     /// Points the pools at the writable server. Changes nothing if no server is writable.
     pub(super) async fn select_primary(&self) {
-        let probes = self.all.iter().map(async |host| {
+        let probes = self.candidates.iter().map(async |host| {
             let mut connection = PgConnection::connect_with(host).await?;
             let writable = is_writable(&mut connection).await;
             // The result is known, so a failure to close does not matter.
@@ -63,7 +63,7 @@ impl Hosts {
         let mut results = probes.collect::<FuturesOrdered<_>>().enumerate();
         let host = loop {
             match results.next().await {
-                Some((index, Ok(Ok(true)))) => break &self.all[index],
+                Some((index, Ok(Ok(true)))) => break &self.candidates[index],
                 Some(_) => {}
                 None => return,
             }
@@ -74,7 +74,7 @@ impl Hosts {
             for pool in &self.pools {
                 pool.set_connect_options(host.clone());
             }
-            self.chosen.retire_connections();
+            self.epoch.retire_connections();
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) enum MigrationError {
     Failed(#[from] MigrateError),
     /// A connection pooler prepared a statement on one server connection and executed it on another.
     #[error("the connection does not keep prepared statements")]
-    Forgetful,
+    IncompatiblePooler,
 }
 
 impl From<sqlx::Error> for MigrationError {
@@ -39,7 +39,7 @@ impl MigrationError {
     /// 26000 is an unknown prepared statement, and 42P05 is a duplicate prepared statement. See
     /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
     fn detect_pooler(self) -> Self {
-        if matches!(self.code().as_deref(), Some("26000" | "42P05")) { Self::Forgetful } else { self }
+        if matches!(self.code().as_deref(), Some("26000" | "42P05")) { Self::IncompatiblePooler } else { self }
     }
 
     /// Returns whether the error is 25006, which means that the server is read-only.

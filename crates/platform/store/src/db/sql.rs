@@ -60,7 +60,7 @@ pub fn positional_sql(numbered: &'static str, unnumbered: &'static str) -> Query
 #[derive(Clone, Debug)]
 pub enum Value {
     /// A nullable integer.
-    Whole(Option<i64>),
+    Integer(Option<i64>),
     /// A nullable string.
     Text(Option<String>),
     /// A nullable byte string.
@@ -122,7 +122,7 @@ where
     let mut arguments = DB::Arguments::default();
     for value in query.values {
         let bound = match value {
-            Value::Whole(value) => arguments.add(value),
+            Value::Integer(value) => arguments.add(value),
             Value::Text(value) => arguments.add(value),
             Value::Bytes(value) => arguments.add(value),
         };
@@ -136,20 +136,20 @@ where
 
 impl From<i64> for Value {
     fn from(value: i64) -> Self {
-        Self::Whole(Some(value))
+        Self::Integer(Some(value))
     }
 }
 
 impl From<u64> for Value {
     /// Converts an amount, saturating at the SQL maximum. Only a false report from an upstream can exceed that maximum.
     fn from(value: u64) -> Self {
-        Self::Whole(Some(i64::try_from(value).unwrap_or(i64::MAX)))
+        Self::Integer(Some(i64::try_from(value).unwrap_or(i64::MAX)))
     }
 }
 
 impl From<Option<u64>> for Value {
     fn from(value: Option<u64>) -> Self {
-        value.map_or(Self::Whole(None), Self::from)
+        value.map_or(Self::Integer(None), Self::from)
     }
 }
 

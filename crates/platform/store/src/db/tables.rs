@@ -9,7 +9,7 @@ pub(super) const VALUES_MAX: usize = 8_192;
 /// The data type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnType {
-    Whole,
+    Integer,
     Text,
     Bytes,
 }
@@ -23,7 +23,7 @@ pub(super) struct Column {
 /// Returns the `SELECT` list for these columns. Integers are cast because PostgreSQL has several integer sizes.
 pub(super) fn select_list(columns: &[Column]) -> String {
     let selected = |column: &Column| match (&*column.name, column.kind) {
-        (name, ColumnType::Whole) => format!("CAST({name} AS BIGINT) AS {name}"),
+        (name, ColumnType::Integer) => format!("CAST({name} AS BIGINT) AS {name}"),
         (name, _) => name.to_owned(),
     };
     columns.iter().map(selected).collect::<Vec<_>>().join(", ")
@@ -44,7 +44,7 @@ pub(super) async fn columns(tx: &mut DbTransaction, table: &str) -> Result<Vec<C
         let kind = match row.text("type")?.to_ascii_lowercase().as_str() {
             "text" => ColumnType::Text,
             "bytea" | "blob" => ColumnType::Bytes,
-            _ => ColumnType::Whole,
+            _ => ColumnType::Integer,
         };
         columns.push(Column { name, kind });
     }

@@ -89,7 +89,7 @@ pub enum TransferError {
     },
     /// The source and the destination are the same database.
     #[error("the cluster already uses this database")]
-    Same,
+    SameDatabase,
     /// The rows in the destination differ from the rows in the source.
     #[error("failed to verify the copy of {table} ({sent} rows sent, {arrived} found); run the command again")]
     Differs {
@@ -113,7 +113,7 @@ pub struct Progress {
     /// The number of usage records copied so far.
     pub done: u64,
     /// The total number of usage records.
-    pub of: u64,
+    pub total: u64,
 }
 
 /// The result of the initial copy.
@@ -122,7 +122,7 @@ pub struct CopySummary {
     /// The number of rows copied and verified, by table.
     pub rows: BTreeMap<&'static str, u64>,
     /// The position from which to synchronize later changes.
-    pub followed: SyncCursor,
+    pub cursor: SyncCursor,
 }
 
 /// The position up to which changes have been applied to the destination.
@@ -152,7 +152,7 @@ impl DatabaseTransfer {
         let transfer = Self { from: from.with_lane(Lane::Reports), to };
         let source = id(&transfer.from).await?;
         if source == id(&transfer.to).await? {
-            return Err(TransferError::Same);
+            return Err(TransferError::SameDatabase);
         }
         let mut tx = transfer.to.begin().await?;
         let known = sql("SELECT source FROM database_moves WHERE source = $1").bind(source.as_str());
@@ -191,12 +191,12 @@ impl DatabaseTransfer {
             tx.run(dynamic_sql(format!("DELETE FROM {table}"))).await?;
         }
         for table in TABLES {
-            on_progress(Progress { table, done: total, of: total });
+            on_progress(Progress { table, done: total, total });
             let columns = self.common_columns(&mut reading, &mut tx, table).await?;
             copy_rows(&mut reading, &mut tx, table, &columns, None).await?;
             rows.insert(table, verify_table(&mut reading, &mut tx, table, &columns).await?);
         }
-        on_progress(Progress { table: USAGE, done: total, of: total });
+        on_progress(Progress { table: USAGE, done: total, total });
         let columns = self.common_columns(&mut reading, &mut tx, USAGE).await?;
         verify_table(&mut reading, &mut tx, USAGE, &columns).await?;
         let last = reading.fetch_optional(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
@@ -206,7 +206,7 @@ impl DatabaseTransfer {
         let done = sql("UPDATE database_moves SET done_at = $2 WHERE source = $1");
         tx.run(done.bind(id(&self.from).await?.as_str()).bind(wall_us())).await?;
         tx.commit().await?;
-        Ok(CopySummary { rows, followed: SyncCursor { last, seen: BTreeSet::new(), at_us } })
+        Ok(CopySummary { rows, cursor: SyncCursor { last, seen: BTreeSet::new(), at_us } })
     }
 
     /// Applies the changes made since `cursor`, and returns their number. Rows with a newer version in the
@@ -276,7 +276,7 @@ impl DatabaseTransfer {
                 tx.commit().await?;
             }
             done += count;
-            tell(Progress { table: USAGE, done, of: total });
+            tell(Progress { table: USAGE, done, total });
         }
         // Delete the hours that were removed from the source after an earlier attempt.
         for hour in destination_counts.into_keys() {
@@ -517,7 +517,7 @@ fn select_query(table: &str, columns: &[Column], condition: Option<&str>) -> Que
 fn cells(row: &Row, columns: &[Column]) -> Result<Vec<Value>, sqlx::Error> {
     let cell = |column: &Column| {
         Ok(match column.kind {
-            ColumnType::Whole => Value::Whole(row.optional_signed(&column.name)?),
+            ColumnType::Integer => Value::Integer(row.optional_signed(&column.name)?),
             ColumnType::Text => Value::from(row.optional_text(&column.name)?.as_deref()),
             ColumnType::Bytes => Value::Bytes(row.optional_blob(&column.name)?),
         })
@@ -535,7 +535,7 @@ async fn copy_rows(
     let mut written = columns.to_vec();
     let marks = table == USAGE && matches!(to, DbTransaction::Sqlite(_));
     if marks {
-        written.push(Column { name: "summed".to_owned(), kind: ColumnType::Whole });
+        written.push(Column { name: "summed".to_owned(), kind: ColumnType::Integer });
     }
     let (sender, mut receiver) = mpsc::channel(2);
     let read = from.stream_rows(select_query(table, columns, condition), VALUES_MAX / written.len(), sender);

@@ -69,7 +69,7 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         assert!(!to.database().is_transfer_pending().await.unwrap());
         assert_eq!((moved.rows["usage_entries"], moved.rows["users"]), (39, 1));
         assert_eq!(moved.rows["api_keys"], 1 + round as u64);
-        assert!(told.iter().any(|progress| progress.done == 39 && progress.of == 39), "{told:?}");
+        assert!(told.iter().any(|progress| progress.done == 39 && progress.total == 39), "{told:?}");
         assert_eq!(sums(to.database()).await, sums(from.database()).await);
         to.lookup(secret.expose()).await.unwrap();
         // Simulate the writes that nodes make during the move.
@@ -86,10 +86,10 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         let soon = base::clock::wall_us() + 60_000_000;
         from.grant_increase(team, quota, 50, soon, &actor).await.unwrap();
         reject(from.database()).await;
-        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 4);
+        assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 4);
         assert_eq!(to.quota_increases(team).await.unwrap(), from.quota_increases(team).await.unwrap());
         assert_eq!(to.owner(ScopeKind::Team, &OwnerRef::Id(team.id)).await.unwrap().limits.quota(quota), 150);
-        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 0);
+        assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 0);
         assert_eq!(rejected(to.database()).await, 2 + round as u64, "each count arrives once");
         assert_eq!(to.key(&id).await.unwrap().limits, changed.limits);
         to.lookup(late.expose()).await.unwrap();
@@ -97,7 +97,7 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         to.update_key(&id, &KeyChange { tag: Some("new".into()), ..KeyChange::default() }, &actor).await.unwrap();
         to.update_key(&id, &KeyChange { tag: Some("newer".into()), ..KeyChange::default() }, &actor).await.unwrap();
         from.update_key(&id, &KeyChange { tag: Some("old".into()), ..KeyChange::default() }, &actor).await.unwrap();
-        assert_eq!(mover.sync_changes(&mut moved.followed).await.unwrap(), 1);
+        assert_eq!(mover.sync_changes(&mut moved.cursor).await.unwrap(), 1);
         assert_eq!(to.key(&id).await.unwrap().tag.as_deref(), Some("newer"));
         // The destination updates its totals automatically.
         usage(to.database(), 1_000, 1).await;
@@ -105,7 +105,7 @@ async fn all_rows_and_later_changes_move_between_both_database_types() {
         to.database().run(sql("DELETE FROM usage_entries WHERE request_id = 'r1000'")).await.unwrap();
         to.database().run(sql("DELETE FROM usage_days WHERE utc_day = 4")).await.unwrap();
         let again = DatabaseTransfer::start(to.database().clone(), to.database().clone()).await.unwrap_err();
-        assert!(matches!(again, TransferError::Same));
+        assert!(matches!(again, TransferError::SameDatabase));
         let in_use =
             DatabaseTransfer::start(opened(&file("other.db")).await.database().clone(), to.database().clone()).await;
         assert!(in_use.unwrap_err().to_string().contains("already contains"));

@@ -65,11 +65,11 @@ pub(super) struct Breaker {
     probed: Notify,
     open: AtomicBool,
     /// The total number of responses from the store, to any query or probe.
-    answered: AtomicU64,
+    response_count: AtomicU64,
     /// Whether the store has ever been found to be up or down.
-    is_known: AtomicBool,
+    is_state_known: AtomicBool,
     /// Wakes the monitoring task so that it probes immediately.
-    doubted: Notify,
+    probe_requested: Notify,
     /// Notifies running operations that the store is down.
     opened: Notify,
 }
@@ -78,7 +78,7 @@ pub(super) struct Breaker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StoreDown {
     /// Whether the query was sent to the store.
-    pub(super) was_asked: bool,
+    pub(super) was_queried: bool,
 }
 
 impl Breaker {
@@ -91,9 +91,9 @@ impl Breaker {
             is_connecting: AtomicBool::new(false),
             probed: Notify::new(),
             open: AtomicBool::new(true),
-            answered: AtomicU64::new(0),
-            is_known: AtomicBool::new(false),
-            doubted: Notify::new(),
+            response_count: AtomicU64::new(0),
+            is_state_known: AtomicBool::new(false),
+            probe_requested: Notify::new(),
             opened: Notify::new(),
         }
     }
@@ -120,13 +120,13 @@ impl Breaker {
     ) -> Result<T, StoreDown> {
         let mut opened = pin!(self.opened.notified());
         if self.is_open() {
-            return Err(StoreDown { was_asked: false });
+            return Err(StoreDown { was_queried: false });
         }
         tokio::select! {
             biased;
             answer = query => match answer {
                 Ok(answer) => {
-                    self.answered.fetch_add(1, Ordering::Relaxed);
+                    self.response_count.fetch_add(1, Ordering::Relaxed);
                     return Ok(answer);
                 }
                 Err(error) => self.trip(&error),
@@ -135,7 +135,7 @@ impl Breaker {
             () = self.wait_for_stall(true) => self.trip(&format_args!("no response within {:?}", self.deadline())),
             () = sleep_in_steps(self.allow_for_distance(QUERY_TIMEOUT.max(2 * self.deadline_min)), 4 * STEPS) => {}
         }
-        Err(StoreDown { was_asked: true })
+        Err(StoreDown { was_queried: true })
     }
 
     /// Completes when the store has not responded for a whole deadline. Requests a probe in the meantime if
@@ -146,13 +146,13 @@ impl Breaker {
     async fn wait_for_stall(&self, is_urgent: bool) {
         let step = self.deadline() / STEPS;
         let in_time_us = u64::try_from((2 * step + GRACE).as_micros()).unwrap_or(u64::MAX);
-        let mut responses = self.answered.load(Ordering::Relaxed);
+        let mut responses = self.response_count.load(Ordering::Relaxed);
         let mut silent_steps = 0;
         let mut all = 0;
         while silent_steps < STEPS && all < LATE_STEPS_MAX {
             let started_us = boot_us();
             tokio::time::sleep(step).await;
-            let now = self.answered.load(Ordering::Relaxed);
+            let now = self.response_count.load(Ordering::Relaxed);
             if now != responses || self.is_connecting.load(Ordering::Relaxed) {
                 (responses, silent_steps, all) = (now, 0, 0);
                 continue;
@@ -160,17 +160,17 @@ impl Breaker {
             all += 1;
             silent_steps += u32::from(boot_us().saturating_sub(started_us) <= in_time_us);
             if all == 1 && is_urgent {
-                self.doubted.notify_one();
+                self.probe_requested.notify_one();
             }
         }
     }
 
     fn trip(&self, cause: &dyn fmt::Display) {
         // The breaker starts open, so the first failure must be reported even though it does not change the state.
-        let is_first = !self.is_known.swap(true, Ordering::Relaxed);
+        let is_first = !self.is_state_known.swap(true, Ordering::Relaxed);
         if !self.open.swap(true, Ordering::Relaxed) || is_first {
             tracing::warn!(store = self.name, %cause, "a key store is unavailable; continuing without it");
-            self.doubted.notify_one();
+            self.probe_requested.notify_one();
             self.opened.notify_waiters();
         }
     }
@@ -188,14 +188,14 @@ impl Breaker {
         Box::pin(async move {
             let mut opened = pin!(self.opened.notified());
             if self.is_open() {
-                return Err(StoreDown { was_asked: false });
+                return Err(StoreDown { was_queried: false });
             }
             loop {
                 tokio::select! {
                     biased;
                     done = &mut work => return Ok(done),
-                    () = &mut opened => return Err(StoreDown { was_asked: true }),
-                    () = tokio::time::sleep(PROBE_REQUEST_INTERVAL) => self.doubted.notify_one(),
+                    () = &mut opened => return Err(StoreDown { was_queried: true }),
+                    () = tokio::time::sleep(PROBE_REQUEST_INTERVAL) => self.probe_requested.notify_one(),
                 }
             }
         })
@@ -228,10 +228,10 @@ impl Breaker {
         }
         let took_us = boot_us().saturating_sub(started_us);
         self.round_trip.record(took_us);
-        self.answered.fetch_add(1, Ordering::Relaxed);
+        self.response_count.fetch_add(1, Ordering::Relaxed);
         // After a late response the breaker stays open until the estimate has caught up, so that it does not flap.
         if Duration::from_micros(took_us) <= self.deadline() {
-            self.is_known.store(true, Ordering::Relaxed);
+            self.is_state_known.store(true, Ordering::Relaxed);
             if self.open.swap(false, Ordering::Relaxed) {
                 tracing::info!(store = self.name, round_trip = ?self.round_trip.estimate(), "a key store is available");
             }
@@ -247,7 +247,7 @@ impl Breaker {
         }
         if !is_urgent {
             // The deadline starts in either case.
-            let _ = tokio::time::timeout(PROBE_TIMEOUT, self.doubted.notified()).await;
+            let _ = tokio::time::timeout(PROBE_TIMEOUT, self.probe_requested.notified()).await;
         }
         self.wait_for_stall(false).await;
         self.trip(&NO_RESPONSE);
@@ -263,7 +263,7 @@ impl Breaker {
             self.probed.notify_one();
             reporter.report(&if self.is_open() { Err("the key store is unavailable") } else { Ok(()) });
             let pause = if self.is_open() { DOWN_PROBE_INTERVAL } else { UP_PROBE_INTERVAL };
-            is_urgent = tokio::time::timeout(pause, self.doubted.notified()).await.is_ok();
+            is_urgent = tokio::time::timeout(pause, self.probe_requested.notified()).await.is_ok();
         }
     }
 
@@ -327,16 +327,16 @@ mod tests {
     async fn a_store_that_fails_or_hangs_is_not_queried_again_until_a_probe_succeeds() {
         let breaker = Breaker::new("test", Duration::from_millis(50));
         let store = FakeStore::default();
-        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_asked: false }));
+        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_queried: false }));
         breaker.probe(&store, false).await;
         assert_eq!(breaker.query(async { OK }).await, Ok(1));
-        assert_eq!(breaker.query(async { Err::<u8, _>("broken") }).await, Err(StoreDown { was_asked: true }));
-        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_asked: false }));
+        assert_eq!(breaker.query(async { Err::<u8, _>("broken") }).await, Err(StoreDown { was_queried: true }));
+        assert_eq!(breaker.query(async { OK }).await, Err(StoreDown { was_queried: false }));
         breaker.probe(&FakeStore { refuses: true.into(), ..FakeStore::default() }, false).await;
         assert!(breaker.is_open());
         breaker.probe(&store, false).await;
         let hanging = breaker.query(std::future::pending::<Result<u8, &str>>());
-        assert_eq!(hanging.await, Err(StoreDown { was_asked: true }));
+        assert_eq!(hanging.await, Err(StoreDown { was_queried: true }));
         assert!(breaker.is_open());
     }
 
@@ -361,7 +361,7 @@ mod tests {
     async fn long_work_continues_until_the_store_stops_responding() {
         let breaker = Breaker::new("test", Duration::from_millis(50));
         let store = FakeStore::default();
-        assert_eq!(breaker.while_up(async { 1 }).await, Err(StoreDown { was_asked: false }));
+        assert_eq!(breaker.while_up(async { 1 }).await, Err(StoreDown { was_queried: false }));
         breaker.probe(&store, false).await;
         let long = async {
             sleep(4 * PROBE_REQUEST_INTERVAL).await;
@@ -370,7 +370,7 @@ mod tests {
         };
         tokio::select! {
             () = watch(&breaker, &store) => {}
-            done = breaker.while_up(long) => assert_eq!(done, Err(StoreDown { was_asked: true })),
+            done = breaker.while_up(long) => assert_eq!(done, Err(StoreDown { was_queried: true })),
         }
         assert!(store.hangs.load(Ordering::Relaxed), "the work was canceled while the store responded");
     }

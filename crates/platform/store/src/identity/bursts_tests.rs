@@ -47,7 +47,7 @@ async fn concurrent_key_lookups_are_batched() {
         redis_url: redis.url(),
         snapshot: None,
         snapshot_refresh: Duration::from_secs(300),
-        believed: Duration::from_secs(600),
+        cache_ttl: Duration::from_secs(600),
         keys_in_memory: KEYS,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),

@@ -24,10 +24,10 @@ pub(super) struct Cache {
 
 #[derive(Debug)]
 struct State {
-    known: LruCache<KeyHash, CachedKey>,
-    refused: LruCache<KeyHash, RejectedKey>,
-    flights: HashMap<KeyHash, Arc<OnceCell<Lookup>>>,
-    forgotten: u64,
+    callers: LruCache<KeyHash, CachedKey>,
+    rejected: LruCache<KeyHash, RejectedKey>,
+    in_flight: HashMap<KeyHash, Arc<OnceCell<Lookup>>>,
+    invalidations: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -40,16 +40,16 @@ struct CachedKey {
 
 #[derive(Clone, Copy, Debug)]
 struct RejectedKey {
-    why: LookupError,
+    error: LookupError,
     until_boot_us: u64,
 }
 
 /// The decision to keep a cached caller, mark it as stale, or evict it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CacheVerdict {
-    Good,
-    Stale,
-    Gone,
+    Keep,
+    MarkStale,
+    Evict,
 }
 
 /// The invalidation count at the time when a store query started.
@@ -63,66 +63,66 @@ impl Cache {
         let mut known = LruCache::unbounded();
         let rejected = LruCache::new(REJECTED_MAX);
         known.resize(NonZeroUsize::new(keys_max).unwrap_or(NonZeroUsize::MIN));
-        Self { state: Mutex::new(State { known, refused: rejected, flights: HashMap::new(), forgotten: 0 }) }
+        Self { state: Mutex::new(State { callers: known, rejected, in_flight: HashMap::new(), invalidations: 0 }) }
     }
 
     /// Returns the cached result for a key, or `None` if the entry is missing or stale.
     pub(super) fn get(&self, key: &KeyHash) -> Option<Lookup> {
         let now = base::clock::boot_us();
         let mut state = self.state.lock();
-        match state.known.get(key) {
+        match state.callers.get(key) {
             Some(known) if now < known.fresh_until_boot_us => return Some(check_expiry(Arc::clone(&known.caller))),
             Some(_) => return None,
             None => {}
         }
-        let rejected = *state.refused.peek(key)?;
+        let rejected = *state.rejected.peek(key)?;
         if now < rejected.until_boot_us {
-            return Some(Err(rejected.why));
+            return Some(Err(rejected.error));
         }
-        state.refused.pop(key);
+        state.rejected.pop(key);
         None
     }
 
     /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
     pub(super) fn extend_stale(&self, key: &KeyHash, epoch: CacheEpoch) -> Option<Arc<Caller>> {
         let mut state = self.state.lock();
-        if CacheEpoch(state.forgotten) != epoch {
+        if CacheEpoch(state.invalidations) != epoch {
             return None;
         }
-        let known = state.known.get_mut(key)?;
+        let known = state.callers.get_mut(key)?;
         known.fresh_until_boot_us = base::clock::boot_us() + REJECTION_TTL_US;
         Some(Arc::clone(&known.caller))
     }
 
     /// Joins the in-flight query for a key, or registers a new query.
     pub(super) fn join(&self, key: KeyHash) -> SingleFlight<'_> {
-        let cell = Arc::clone(self.state.lock().flights.entry(key).or_default());
+        let cell = Arc::clone(self.state.lock().in_flight.entry(key).or_default());
         SingleFlight { cache: self, key, cell }
     }
 
     /// Returns the current invalidation count. Call this before querying a store.
     pub(super) fn epoch(&self) -> CacheEpoch {
-        CacheEpoch(self.state.lock().forgotten)
+        CacheEpoch(self.state.lock().invalidations)
     }
 
     /// Caches a store's result. Returns false if a key was invalidated in the meantime, in which case the query must be
     /// repeated. `StoresDown` errors are not cached.
     pub(super) fn insert(&self, key: KeyHash, epoch: CacheEpoch, result: &Lookup, fresh_us: u64) -> bool {
         let mut state = self.state.lock();
-        if CacheEpoch(state.forgotten) != epoch {
+        if CacheEpoch(state.invalidations) != epoch {
             return false;
         }
         match result {
             Ok(caller) => {
-                state.refused.pop(&key);
+                state.rejected.pop(&key);
                 let fresh_until_boot_us = base::clock::boot_us() + fresh_us;
-                state.known.put(key, CachedKey { caller: Arc::clone(caller), fresh_until_boot_us });
+                state.callers.put(key, CachedKey { caller: Arc::clone(caller), fresh_until_boot_us });
             }
             Err(LookupError::StoresDown) => {}
             Err(error) => {
-                state.known.pop(&key);
+                state.callers.pop(&key);
                 let until_boot_us = base::clock::boot_us() + REJECTION_TTL_US;
-                state.refused.put(key, RejectedKey { why: *error, until_boot_us });
+                state.rejected.put(key, RejectedKey { error: *error, until_boot_us });
             }
         }
         true
@@ -130,40 +130,40 @@ impl Cache {
 
     pub(super) fn evict(&self, key: &KeyHash) {
         let mut state = self.state.lock();
-        state.forgotten += 1;
-        state.known.pop(key);
-        state.refused.pop(key);
-        state.flights.remove(key);
+        state.invalidations += 1;
+        state.callers.pop(key);
+        state.rejected.pop(key);
+        state.in_flight.remove(key);
     }
 
     /// Evicts the callers that `classify` marks for eviction, and forces a reload of the callers that it marks as
     /// stale.
     pub(super) fn invalidate_with(&self, classify: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
         let mut state = self.state.lock();
-        state.forgotten += 1;
+        state.invalidations += 1;
         let mut evicted = Vec::new();
-        for (key, known) in &mut state.known {
+        for (key, known) in &mut state.callers {
             match classify(key, &known.caller) {
-                CacheVerdict::Good => {}
-                CacheVerdict::Stale => known.fresh_until_boot_us = 0,
-                CacheVerdict::Gone => evicted.push(*key),
+                CacheVerdict::Keep => {}
+                CacheVerdict::MarkStale => known.fresh_until_boot_us = 0,
+                CacheVerdict::Evict => evicted.push(*key),
             }
         }
         for key in evicted {
-            state.known.pop(&key);
+            state.callers.pop(&key);
         }
-        state.flights.clear();
+        state.in_flight.clear();
     }
 
     /// Returns a cached caller that satisfies `predicate`.
     pub(super) fn find(&self, predicate: impl Fn(&Caller) -> bool) -> Option<(KeyHash, Arc<Caller>)> {
         let state = self.state.lock();
-        let found = state.known.iter().find(|(_, known)| predicate(&known.caller));
+        let found = state.callers.iter().find(|(_, known)| predicate(&known.caller));
         found.map(|(key, known)| (*key, Arc::clone(&known.caller)))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.state.lock().known.len()
+        self.state.lock().callers.len()
     }
 }
 
@@ -187,11 +187,11 @@ impl Drop for SingleFlight<'_> {
         // Take and drop the cell under the lock. If two participants leave concurrently, the second then sees that it
         // is the last.
         let cell = std::mem::take(&mut self.cell);
-        let mine = state.flights.get(&self.key).is_some_and(|other| Arc::ptr_eq(other, &cell));
+        let mine = state.in_flight.get(&self.key).is_some_and(|other| Arc::ptr_eq(other, &cell));
         // A count of two means that only the table and this participant hold the cell, so no other participant can take
         // over.
         if mine && (cell.initialized() || Arc::strong_count(&cell) == 2) {
-            state.flights.remove(&self.key);
+            state.in_flight.remove(&self.key);
         }
         drop(cell);
         drop(state);

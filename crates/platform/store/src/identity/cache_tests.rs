@@ -53,9 +53,9 @@ fn a_stale_key_is_refetched_and_still_served_if_no_store_responds() {
     assert!(cache.extend_stale(&KEY, cache.epoch()).is_some());
     assert!(cache.get(&KEY).unwrap().is_ok());
     let since = cache.epoch();
-    cache.invalidate_with(|_, _| CacheVerdict::Stale);
+    cache.invalidate_with(|_, _| CacheVerdict::MarkStale);
     assert!(cache.get(&KEY).is_none() && cache.extend_stale(&KEY, since).is_none());
-    cache.invalidate_with(|_, _| CacheVerdict::Gone);
+    cache.invalidate_with(|_, _| CacheVerdict::Evict);
     assert!(cache.extend_stale(&KEY, cache.epoch()).is_none());
 }
 
@@ -75,8 +75,8 @@ fn a_rejection_is_cached_but_a_store_outage_is_not() {
     assert!(cache.get(&KEY).is_none());
     assert!(cache.insert(KEY, cache.epoch(), &Err(LookupError::Unknown), LONG));
     assert_eq!(cache.get(&KEY).unwrap().unwrap_err(), LookupError::Unknown);
-    let past = RejectedKey { why: LookupError::Unknown, until_boot_us: base::clock::boot_us() };
-    cache.state.lock().refused.put(KEY, past);
+    let past = RejectedKey { error: LookupError::Unknown, until_boot_us: base::clock::boot_us() };
+    cache.state.lock().rejected.put(KEY, past);
     assert!(cache.get(&KEY).is_none());
 }
 
@@ -90,7 +90,7 @@ fn rejections_do_not_evict_valid_keys_and_both_are_bounded() {
         assert!(cache.insert(KeyHash(other), cache.epoch(), &Err(LookupError::Unknown), LONG));
     }
     assert!(cache.get(&KEY).unwrap().is_ok());
-    assert_eq!((cache.len(), cache.state.lock().refused.len()), (1, REJECTED_MAX.get()));
+    assert_eq!((cache.len(), cache.state.lock().rejected.len()), (1, REJECTED_MAX.get()));
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn concurrent_lookups_share_one_query() {
         assert!(task.await.unwrap().is_ok());
     }
     assert_eq!(asked.load(Ordering::SeqCst), 1);
-    assert!(cache.state.lock().flights.is_empty());
+    assert!(cache.state.lock().in_flight.is_empty());
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn a_cancelled_lookup_leaves_the_query_to_the_others_and_leaks_nothing() {
     drop(first);
     assert!(second.run_or_wait(async { Ok(caller(None)) }).await.is_ok());
     drop(second);
-    assert!(cache.state.lock().flights.is_empty());
+    assert!(cache.state.lock().in_flight.is_empty());
     drop(cache.join(KEY));
-    assert!(cache.state.lock().flights.is_empty());
+    assert!(cache.state.lock().in_flight.is_empty());
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ pub struct CallerDetails {
     pub(super) user_name: Option<Arc<str>>,
     pub(super) team_name: Option<Arc<str>>,
     /// The per-model quotas of the key, its user and its team.
-    pub(super) of_models: Vec<(ModelPatterns, TenantLimits)>,
+    pub(super) model_quotas: Vec<(ModelPatterns, TenantLimits)>,
     /// The regions to which the key's team is restricted.
     pub(super) regions: Option<Arc<[String]>>,
     /// The allow-lists of the key, its team and their profiles. A request must pass all of them.
@@ -83,7 +83,8 @@ impl Caller {
 
     /// Returns the limits that apply to a request for the model with these names.
     pub fn tenants_for(&self, names: &[&str]) -> Tenants {
-        let groups = self.details.of_models.iter().filter(|(models, _)| names.iter().any(|name| models.allows(name)));
+        let groups =
+            self.details.model_quotas.iter().filter(|(models, _)| names.iter().any(|name| models.allows(name)));
         let mut more = groups.map(|(_, limits)| limits).peekable();
         match more.peek() {
             None => self.tenants.clone(),
@@ -93,7 +94,7 @@ impl Caller {
 
     /// Returns the caller's per-model quotas.
     pub fn model_tenants(&self) -> impl Iterator<Item = &TenantLimits> {
-        self.details.of_models.iter().map(|(_, limits)| limits)
+        self.details.model_quotas.iter().map(|(_, limits)| limits)
     }
 
     /// Returns whether a budget applies to any of the caller's requests.
@@ -115,7 +116,7 @@ impl Caller {
     /// Returns the source of the end-user identity in the caller's requests, if the key has one. The source is a header
     /// name, or `user` for the body field.
     pub fn end_user_source(&self) -> Option<&str> {
-        Some(&self.details.record.as_ref()?.people.as_ref()?.by)
+        Some(&self.details.record.as_ref()?.end_users.as_ref()?.source)
     }
 }
 

@@ -419,7 +419,7 @@ impl Identity {
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {
-        let done = self.inner.layers.sql.while_up(work).await;
+        let done = self.inner.layers.sql_breaker.while_up(work).await;
         done.unwrap_or(Err(StoreError::Down(sqlx::Error::PoolTimedOut)))
     }
 
@@ -455,10 +455,10 @@ impl Identity {
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
     ) -> Result<T, StoreError> {
-        match self.inner.layers.sql.while_up(work).await {
+        match self.inner.layers.sql_breaker.while_up(work).await {
             Ok(done) => done,
-            Err(StoreDown { was_asked: true }) => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
-            Err(StoreDown { was_asked: false }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { was_queried: true }) => Err(StoreError::Indeterminate(sqlx::Error::PoolTimedOut)),
+            Err(StoreDown { was_queried: false }) => Err(StoreError::Down(sqlx::Error::PoolTimedOut)),
         }
     }
 
@@ -481,9 +481,9 @@ impl Identity {
                 ScopeKind::Session => None,
             };
             if tenant_id == Some(scope.id) {
-                super::cache::CacheVerdict::Stale
+                super::cache::CacheVerdict::MarkStale
             } else {
-                super::cache::CacheVerdict::Good
+                super::cache::CacheVerdict::Keep
             }
         });
     }

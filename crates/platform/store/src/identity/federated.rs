@@ -191,15 +191,15 @@ pub trait TokenVerifier: Send + Sync {
 
 /// The cache of verified tokens, with the internal key and expiration time of each token.
 pub(super) struct TokenCache {
-    issuers: OnceLock<Arc<dyn TokenVerifier>>,
-    known: Mutex<LruCache<KeyHash, (KeyHash, u64)>>,
+    verifier: OnceLock<Arc<dyn TokenVerifier>>,
+    verified: Mutex<LruCache<KeyHash, (KeyHash, u64)>>,
 }
 
 impl Default for TokenCache {
     fn default() -> Self {
         let mut known = LruCache::unbounded();
         known.resize(TOKENS_MAX);
-        Self { issuers: OnceLock::new(), known: Mutex::new(known) }
+        Self { verifier: OnceLock::new(), verified: Mutex::new(known) }
     }
 }
 
@@ -212,10 +212,10 @@ pub(super) fn is_token(presented: &str) -> bool {
 impl TokenCache {
     /// Returns the hash of the internal key for a cached token.
     pub(super) fn key_hash(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
-        if self.issuers.get().is_none() {
+        if self.verifier.get().is_none() {
             return Some(Err(LookupError::Unknown));
         }
-        let (key, until) = *self.known.lock().get(&KeyHash::from_secret(token))?;
+        let (key, until) = *self.verified.lock().get(&KeyHash::from_secret(token))?;
         (cluster_wall_us() < until).then_some(Ok(key))
     }
 }
@@ -223,7 +223,7 @@ impl TokenCache {
 impl Identity {
     /// Sets the verifier for tokens. Only the first call has an effect.
     pub fn set_token_verifier(&self, verifier: Arc<dyn TokenVerifier>) {
-        let _ = self.inner.tokens.issuers.set(verifier);
+        let _ = self.inner.tokens.verifier.set(verifier);
     }
 
     /// Resolves an uncached token to its caller. Concurrent lookups of the same token share one verification.
@@ -236,10 +236,10 @@ impl Identity {
 
     async fn verify_token(&self, token: &str) -> Lookup {
         let tokens = &self.inner.tokens;
-        let verifier = tokens.issuers.get().ok_or(LookupError::Unknown)?;
+        let verifier = tokens.verifier.get().ok_or(LookupError::Unknown)?;
         let (claims, mut until) = verifier.verify(token).await?;
         let key = claims.hash();
-        let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|ledger| ledger.supports_sign_in());
+        let may_have_roles = self.inner.layers.ledger.get().is_none_or(|ledger| ledger.supports_sign_in());
         if !may_have_roles {
             return Err(LookupError::Token(
                 "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
@@ -265,7 +265,7 @@ impl Identity {
                 }));
             }
         }
-        let known = || tokens.known.lock();
+        let known = || tokens.verified.lock();
         known().put(KeyHash::from_secret(token), (key, until));
         match self.lookup_in_memory(&key) {
             Some(result) => result,

@@ -53,9 +53,9 @@ pub struct NewKey {
     pub suspended_at: Option<u64>,
     /// The source of the end-user identity in requests: a header name, or `user` for the body field. An empty string
     /// disables end-user identification.
-    pub people_by: String,
+    pub end_user_source: String,
     /// The profile that is assigned to each end user on their first request. An empty string means no profile.
-    pub people_profile: String,
+    pub end_user_profile: String,
     /// The networks from which the key can be used.
     pub allowed_ips: AllowedIps,
     /// The origin of the key's rights.
@@ -79,8 +79,8 @@ impl NewKey {
             expires_at: None,
             profile: String::new(),
             suspended_at: None,
-            people_by: String::new(),
-            people_profile: String::new(),
+            end_user_source: String::new(),
+            end_user_profile: String::new(),
             allowed_ips: AllowedIps::default(),
             delegation: Delegation::default(),
         }
@@ -93,7 +93,7 @@ impl NewKey {
             profile: self.profile.trim().to_owned(),
             allowed_ips: self.allowed_ips.clone(),
             expires_at: self.expires_at,
-            end_users: [self.people_by.clone(), self.people_profile.clone()],
+            end_users: [self.end_user_source.clone(), self.end_user_profile.clone()],
         }
     }
 
@@ -138,7 +138,7 @@ impl NewKey {
         }
         self.limits.check()?;
         check_tag(&self.tag)?;
-        check_end_user_source(&self.people_by, self.user.is_some())?;
+        check_end_user_source(&self.end_user_source, self.user.is_some())?;
         check_models(&self.models)
     }
 }
@@ -205,9 +205,9 @@ pub struct KeyChange {
     /// Whether the key is suspended. A suspended key is rejected until it is resumed.
     pub suspended: Option<bool>,
     /// The source of the end-user identity in requests. An empty string disables end-user identification.
-    pub people_by: Option<String>,
+    pub end_user_source: Option<String>,
     /// The profile for new end users. An empty string means no profile.
-    pub people_profile: Option<String>,
+    pub end_user_profile: Option<String>,
     /// The networks from which the key can be used.
     pub allowed_ips: Option<AllowedIps>,
     /// The origin of the key's rights.
@@ -238,12 +238,16 @@ impl KeyChange {
             expires_at: self.expires_at.unwrap_or(caller.expires_at),
             profile: self.profile.clone().or_else(|| now.profile.clone()).unwrap_or_default(),
             suspended_at: suspension_time(self.suspended, now.suspended_at, wall_us),
-            people_by: self
-                .people_by
+            end_user_source: self
+                .end_user_source
                 .clone()
                 .or_else(|| caller.end_user_source().map(str::to_owned))
                 .unwrap_or_default(),
-            people_profile: self.people_profile.clone().or_else(|| now.people_profile.clone()).unwrap_or_default(),
+            end_user_profile: self
+                .end_user_profile
+                .clone()
+                .or_else(|| now.end_user_profile.clone())
+                .unwrap_or_default(),
             allowed_ips: self.allowed_ips.clone().unwrap_or_else(|| now.allowed_ips.clone()),
             delegation: self.delegation.unwrap_or(now.delegation),
         }
@@ -256,7 +260,7 @@ impl KeyChange {
             PROFILE => self.profile.is_some(),
             ALLOWED_IPS => self.allowed_ips.is_some(),
             EXPIRY => self.expires_at.is_some(),
-            END_USERS => self.people_by.is_some() || self.people_profile.is_some(),
+            END_USERS => self.end_user_source.is_some() || self.end_user_profile.is_some(),
             limit => self.limits.sets(limit),
         }
     }
@@ -303,11 +307,11 @@ pub struct Key {
     /// The time at which the key was suspended. The key is rejected until it is resumed.
     pub suspended_at: Option<u64>,
     /// The time since which the key has been rejected, on its own account or because of its user or team.
-    pub refused_since: Option<u64>,
+    pub rejected_since: Option<u64>,
     /// The source from which the key was imported.
     pub source: Option<Source>,
     /// The profile that is assigned to each end user identified in the key's requests.
-    pub people_profile: Option<String>,
+    pub end_user_profile: Option<String>,
     /// The key's own per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
     /// The key's own IP allow-list.
@@ -363,7 +367,7 @@ pub struct Source {
     /// The source gateway and the ID in that gateway, e.g. `litellm:ID`.
     pub origin: String,
     /// The data that was last imported from the source, as JSON.
-    pub said: String,
+    pub imported_json: String,
 }
 
 /// Returns an origin in the form that is kept for an anonymized user.

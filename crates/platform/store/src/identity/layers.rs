@@ -47,27 +47,27 @@ pub trait LedgerView: Send + Sync {
 pub(super) struct Layers {
     pub(super) redis: Option<(Redis, Breaker)>,
     /// Whether Redis rejected the last write.
-    pub(super) redis_refused: AtomicBool,
+    pub(super) redis_rejected_write: AtomicBool,
     pub(super) durable: Store,
-    pub(super) sql: Breaker,
+    pub(super) sql_breaker: Breaker,
     pub(super) reports: Arc<ReportQueue>,
-    pub(super) asked: RunningQueries,
+    pub(super) batchers: QueryBatchers,
     pub(super) names: OwnerNames,
     pub(super) snapshot: RwLock<Arc<Snapshot>>,
     pub(super) snapshot_path: Option<PathBuf>,
-    pub(super) verdicts: OnceLock<Arc<dyn LedgerView>>,
+    pub(super) ledger: OnceLock<Arc<dyn LedgerView>>,
     pub(super) counts: LookupCounts,
     /// The time for which a store's result is cached.
-    pub(super) believed: Duration,
+    pub(super) cache_ttl: Duration,
 }
 
 /// The batch queues for queries to the stores.
 #[derive(Debug, Default)]
-pub(super) struct RunningQueries {
+pub(super) struct QueryBatchers {
     redis: Arc<QueryBatcher<KeyHash, Option<Record>>>,
     sql: Arc<QueryBatcher<KeyHash, Option<KeyMatch>>>,
     /// The queue of writes to Redis.
-    written: Arc<QueryBatcher<CachedRecord, ()>>,
+    redis_writes: Arc<QueryBatcher<CachedRecord, ()>>,
 }
 
 /// A lookup result, and the record to write to Redis, if any.
@@ -81,13 +81,13 @@ pub(super) struct LayerResult {
 impl Layers {
     /// Returns whether all stores are currently unavailable.
     pub(super) fn are_down(&self) -> bool {
-        self.sql.is_open() && self.redis.as_ref().is_none_or(|(_, breaker)| breaker.is_open())
+        self.sql_breaker.is_open() && self.redis.as_ref().is_none_or(|(_, breaker)| breaker.is_open())
     }
 
     /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
     pub(super) fn redis_error(&self) -> Option<&'static str> {
         let (_, breaker) = self.redis.as_ref()?;
-        match (breaker.is_open(), self.redis_refused.load(Ordering::Relaxed)) {
+        match (breaker.is_open(), self.redis_rejected_write.load(Ordering::Relaxed)) {
             (true, _) => Some("Redis is not responding"),
             (false, true) => Some("Redis is rejecting writes, and its memory may be full"),
             (false, false) => None,
@@ -155,14 +155,14 @@ impl Layers {
         let run_batch = move |hashes: Vec<KeyHash>| {
             let layers = Arc::clone(&layers);
             async move {
-                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
+                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_queried: false }) };
                 breaker.query(redis.get(&hashes)).await
             }
         };
-        let found = match self.asked.redis.submit(*hash, run_batch).await {
+        let found = match self.batchers.redis.submit(*hash, run_batch).await {
             // Treat a record as a miss if the ledger has a newer version.
             Ok(found) => found.filter(|record| self.is_current(record)),
-            Err(StoreDown { was_asked }) => {
+            Err(StoreDown { was_queried: was_asked }) => {
                 if was_asked {
                     LookupCounts::add(&self.counts.redis_error);
                 }
@@ -180,8 +180,8 @@ impl Layers {
             let layers = Arc::clone(&layers);
             async move { layers.find(&hashes).await }
         };
-        let found = self.asked.sql.submit(*hash, run_batch).await.inspect_err(|down| {
-            if down.was_asked {
+        let found = self.batchers.sql.submit(*hash, run_batch).await.inspect_err(|down| {
+            if down.was_queried {
                 LookupCounts::add(&self.counts.sql_error);
             }
         })?;
@@ -194,12 +194,12 @@ impl Layers {
     async fn find(&self, hashes: &[KeyHash]) -> Result<Vec<Option<KeyMatch>>, StoreDown> {
         let store = Store::new(self.durable.database().with_lane(Lane::Keys));
         for _ in 1..ATTEMPTS_MAX {
-            match self.sql.query(store.find_all(hashes)).await {
-                Err(_) if !self.sql.is_open() => {}
+            match self.sql_breaker.query(store.find_all(hashes)).await {
+                Err(_) if !self.sql_breaker.is_open() => {}
                 done => return done,
             }
         }
-        self.sql.query(store.find_all(hashes)).await
+        self.sql_breaker.query(store.find_all(hashes)).await
     }
 
     pub(super) fn resolve_record(&self, hash: &KeyHash, record: &Record, degraded: Option<&'static str>) -> Lookup {
@@ -209,7 +209,7 @@ impl Layers {
     /// Applies the ledger's state to a caller. Rejects a revoked caller, and substitutes newer limits if the ledger has
     /// any.
     fn apply_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
-        let Some(ledger) = self.verdicts.get() else { return Ok(caller) };
+        let Some(ledger) = self.ledger.get() else { return Ok(caller) };
         let scopes = caller.versioned_scopes();
         if ledger.is_revoked(&hash.0, &scopes.map(|(scope, _)| scope)) {
             return Err(LookupError::Revoked);
@@ -239,7 +239,7 @@ impl Layers {
     }
 
     fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
-        let Some(ledger) = self.verdicts.get() else { return true };
+        let Some(ledger) = self.ledger.get() else { return true };
         // Compare store versions only. The ledger applies scheduled limits itself, so they do not make the record
         // outdated.
         let is_newer = |limits: TenantLimits, version| limits.store_version() > version;
@@ -249,12 +249,12 @@ impl Layers {
     }
 
     pub(super) fn is_revoked(&self, hash: &KeyHash, scopes: &[Scope]) -> bool {
-        self.verdicts.get().is_some_and(|ledger| ledger.is_revoked(&hash.0, scopes))
+        self.ledger.get().is_some_and(|ledger| ledger.is_revoked(&hash.0, scopes))
     }
 
     pub(super) fn is_outdated(&self, caller: &Caller) -> bool {
         let newer = |(scope, version): &(Scope, u64)| {
-            self.verdicts.get().is_some_and(|ledger| ledger.newer_limits(*scope, *version).is_some())
+            self.ledger.get().is_some_and(|ledger| ledger.newer_limits(*scope, *version).is_some())
         };
         caller.versioned_scopes().iter().any(newer)
     }
@@ -268,18 +268,22 @@ impl Layers {
         let write = move |records: Vec<CachedRecord>| {
             let layers = Arc::clone(&layers);
             async move {
-                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_asked: false }) };
+                let Some((redis, breaker)) = &layers.redis else { return Err(StoreDown { was_queried: false }) };
                 let put = async {
                     let put = redis.put(&records).await;
                     // Track write failures separately, because a full Redis still responds to reads.
-                    layers.redis_refused.store(put.is_err(), Ordering::Relaxed);
+                    layers.redis_rejected_write.store(put.is_err(), Ordering::Relaxed);
                     put
                 };
                 breaker.query(put).await.map(|()| vec![(); records.len()])
             }
         };
         // A failed write only means that the record is not cached.
-        let _ = self.asked.written.submit(CachedRecord { hash, record, keep: jittered(self.believed) }, write).await;
+        let _ = self
+            .batchers
+            .redis_writes
+            .submit(CachedRecord { hash, record, ttl: jittered(self.cache_ttl) }, write)
+            .await;
     }
 
     /// Deletes keys from Redis on a best-effort basis.

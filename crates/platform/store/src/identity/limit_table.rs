@@ -27,7 +27,7 @@ pub struct LimitRow {
 /// The location of a limit's value in [`Limits`].
 #[derive(Clone, Copy, Debug)]
 enum Field {
-    Own(fn(&mut Limits) -> &mut u64),
+    Dedicated(fn(&mut Limits) -> &mut u64),
     Quota(QuotaKind),
 }
 
@@ -171,7 +171,7 @@ pub(super) const VALUE_COUNT: usize = LIMITS.len() + 1;
 pub(super) const SOFT_INDEX: usize = 10;
 
 const fn row(name: &'static str, column: &'static str, field: fn(&mut Limits) -> &mut u64) -> LimitRow {
-    LimitRow { name, column, field: Field::Own(field), option: "", help: "", unit: "" }
+    LimitRow { name, column, field: Field::Dedicated(field), option: "", help: "", unit: "" }
 }
 
 const fn quota(kind: QuotaKind, name: &'static str, [option, help, unit]: [&'static str; 3]) -> LimitRow {
@@ -201,7 +201,7 @@ impl LimitRow {
 
     fn value_mut<'a>(&self, limits: &'a mut Limits) -> &'a mut u64 {
         match self.field {
-            Field::Own(field) => field(limits),
+            Field::Dedicated(field) => field(limits),
             Field::Quota(kind) => &mut limits.quotas[usize::from(kind.number())],
         }
     }

@@ -59,7 +59,7 @@ impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
                 }
             });
         }
-        response.await.unwrap_or(Err(StoreDown { was_asked: true }))
+        response.await.unwrap_or(Err(StoreDown { was_queried: true }))
     }
 
     /// Enqueues a query. Returns a permit to run batches if one is available.
@@ -68,7 +68,7 @@ impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
         state.waiting.push_back((query, sender));
         let is_free = state.running < KEY_QUERIES_MAX;
         state.running += usize::from(is_free);
-        is_free.then(|| BatchPermit { batches: Arc::clone(self), is_over: false })
+        is_free.then(|| BatchPermit { batcher: Arc::clone(self), is_released: false })
     }
 }
 
@@ -79,8 +79,8 @@ fn send_each<A>(senders: Vec<oneshot::Sender<A>>, responses: impl Iterator<Item 
 
 /// A permit to run batches, one after another.
 struct BatchPermit<Q, A> {
-    batches: Arc<QueryBatcher<Q, A>>,
-    is_over: bool,
+    batcher: Arc<QueryBatcher<Q, A>>,
+    is_released: bool,
 }
 
 /// The queries of one batch and the channels for their responses.
@@ -90,13 +90,13 @@ impl<Q, A> BatchPermit<Q, A> {
     /// Returns the next batch. If the queue is empty, releases the permit under the same lock, so that the next query
     /// can acquire it.
     fn next(&mut self) -> Option<Batch<Q, A>> {
-        let mut state = self.batches.state.lock();
+        let mut state = self.batcher.state.lock();
         // Skip the queries whose waiters have been canceled.
         state.waiting.retain(|(_, sender)| !sender.is_closed());
         let count = state.waiting.len().min(BATCH_MAX);
         if count == 0 {
             state.running -= 1;
-            self.is_over = true;
+            self.is_released = true;
             return None;
         }
         Some(state.waiting.drain(..count).unzip())
@@ -105,9 +105,9 @@ impl<Q, A> BatchPermit<Q, A> {
 
 impl<Q, A> Drop for BatchPermit<Q, A> {
     fn drop(&mut self) {
-        if !self.is_over {
+        if !self.is_released {
             // The task was interrupted before it released the permit.
-            self.batches.state.lock().running -= 1;
+            self.batcher.state.lock().running -= 1;
         }
     }
 }
@@ -152,7 +152,7 @@ mod tests {
         let never = |_| async { std::future::pending::<Result<Vec<u8>, StoreDown>>().await };
         let hanging = tokio::time::timeout(std::time::Duration::from_millis(5), batches.submit(1, never));
         assert!(hanging.await.is_err());
-        let down = StoreDown { was_asked: true };
+        let down = StoreDown { was_queried: true };
         assert_eq!(batches.submit(2, |_| async { panic!("on purpose") }).await, Err(down));
         assert_eq!(batches.submit(3, move |_| async move { Err(down) }).await, Err(down));
         assert_eq!(batches.submit(4, |all| async { Ok(all) }).await, Ok(4));

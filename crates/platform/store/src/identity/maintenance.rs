@@ -31,9 +31,9 @@ enum SnapshotError {
 /// Starts monitoring the database, and Redis if it is configured.
 pub(super) fn start_probes(jobs: &Jobs, layers: &Arc<Layers>) {
     let watched = Arc::downgrade(layers);
-    jobs.set_database_check(move || watched.upgrade().is_none_or(|layers| layers.sql.is_open()));
+    jobs.set_database_check(move || watched.upgrade().is_none_or(|layers| layers.sql_breaker.is_open()));
     jobs.supervise(Job::new("database-probe").reported_elsewhere(), layers.clone(), |layers, reporter| {
-        Box::pin(layers.sql.watch(layers.durable.database(), reporter))
+        Box::pin(layers.sql_breaker.watch(layers.durable.database(), reporter))
     });
     if layers.redis.is_some() {
         jobs.supervise(Job::new("redis-probe").reported_elsewhere(), layers.clone(), |layers, reporter| {
@@ -59,14 +59,14 @@ impl Probe for Database {
 /// Monitors Redis, if it is configured.
 async fn watch_redis(layers: &Layers, reporter: &Reporter) {
     if let Some((redis, breaker)) = &layers.redis {
-        breaker.watch(&RedisProbe { redis, refused_write: &layers.redis_refused }, reporter).await;
+        breaker.watch(&RedisProbe { redis, rejected_write: &layers.redis_rejected_write }, reporter).await;
     }
 }
 
 /// Checks that Redis responds, and whether it accepts writes again after rejecting one.
 struct RedisProbe<'a> {
     redis: &'a Redis,
-    refused_write: &'a AtomicBool,
+    rejected_write: &'a AtomicBool,
 }
 
 impl Probe for RedisProbe<'_> {
@@ -78,8 +78,8 @@ impl Probe for RedisProbe<'_> {
 
     async fn ping(&self) -> redis::RedisResult<()> {
         self.redis.ping().await?;
-        if self.refused_write.load(Ordering::Relaxed) {
-            self.refused_write.store(self.redis.try_write().await.is_err(), Ordering::Relaxed);
+        if self.rejected_write.load(Ordering::Relaxed) {
+            self.rejected_write.store(self.redis.try_write().await.is_err(), Ordering::Relaxed);
         }
         Ok(())
     }

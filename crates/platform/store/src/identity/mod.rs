@@ -107,10 +107,10 @@ const STALE_TTL_US: u64 = 1_000_000;
 
 /// The tier of an unverified key under `fail_open`. The next constants limit such a key's tokens per request, its
 /// tokens per day, and the requests per second from its client's address.
-const OPEN_TIER: Tier = Tier::External;
-const OPEN_REQUEST_TOKENS: u64 = 100;
-const OPEN_DAY_TOKENS: u64 = 1_000;
-const OPEN_ADDRESS_RPS: u64 = 10;
+const FAIL_OPEN_TIER: Tier = Tier::External;
+const FAIL_OPEN_REQUEST_TOKENS: u64 = 100;
+const FAIL_OPEN_DAY_TOKENS: u64 = 1_000;
+const FAIL_OPEN_ADDRESS_RPS: u64 = 10;
 pub(crate) const FAIL_OPEN: &str = "identity_fail_open";
 
 /// The reason why a presented key could not be authenticated.
@@ -148,7 +148,7 @@ pub struct Options {
     /// The interval between snapshot refreshes.
     pub snapshot_refresh: Duration,
     /// The time for which a database result is cached in memory and in Redis.
-    pub believed: Duration,
+    pub cache_ttl: Duration,
     /// The maximum number of keys in the in-memory cache, which keeps the most recently used keys.
     pub keys_in_memory: usize,
     /// The policy for keys that cannot be verified.
@@ -189,7 +189,7 @@ impl Identity {
             redis_url: String::new(),
             snapshot: None,
             snapshot_refresh: Duration::from_secs(300),
-            believed: Duration::from_secs(60),
+            cache_ttl: Duration::from_secs(60),
             keys_in_memory: 10_000,
             mode: KeyMode::FailClosed,
             jobs: Jobs::default(),
@@ -223,21 +223,21 @@ impl Identity {
                     .await?;
             let layers = Arc::new(Layers {
                 redis: redis.map(|redis| (redis, Breaker::new("redis", REDIS_TIMEOUT))),
-                redis_refused: AtomicBool::new(false),
+                redis_rejected_write: AtomicBool::new(false),
                 durable: Store::new(database.clone()),
-                sql: Breaker::new("database", if embedded { SQLITE_TIMEOUT } else { SQL_TIMEOUT }),
+                sql_breaker: Breaker::new("database", if embedded { SQLITE_TIMEOUT } else { SQL_TIMEOUT }),
                 snapshot: RwLock::new(Arc::new(snapshot.unwrap_or_default())),
                 snapshot_path: options.snapshot,
-                verdicts: OnceLock::new(),
+                ledger: OnceLock::new(),
                 counts: LookupCounts::default(),
-                believed: options.believed,
+                cache_ttl: options.cache_ttl,
                 reports: Arc::default(),
-                asked: layers::RunningQueries::default(),
+                batchers: layers::QueryBatchers::default(),
                 names: owner_names::OwnerNames::default(),
             });
             maintenance::start_probes(&options.jobs, &layers);
             if database.is_prepared() {
-                layers.sql.first_probe().await;
+                layers.sql_breaker.first_probe().await;
             }
             if let Some((_, breaker)) = &layers.redis {
                 breaker.first_probe().await;
@@ -266,7 +266,7 @@ impl Identity {
     /// Attaches the ledger, whose revocations and limits take precedence over every store from now on.
     pub fn attach(&self, ledger: Arc<dyn LedgerView>) {
         // Attaching a second ledger would be a wiring mistake, so the first ledger is kept.
-        let _ = self.inner.layers.verdicts.set(ledger);
+        let _ = self.inner.layers.ledger.set(ledger);
         self.drop_revoked();
     }
 
@@ -282,11 +282,11 @@ impl Identity {
             ];
             let scopes: Vec<Scope> = scopes.into_iter().flatten().collect();
             if layers.is_revoked(hash, &scopes) {
-                CacheVerdict::Gone
+                CacheVerdict::Evict
             } else if layers.is_outdated(caller) {
-                CacheVerdict::Stale
+                CacheVerdict::MarkStale
             } else {
-                CacheVerdict::Good
+                CacheVerdict::Keep
             }
         });
     }
@@ -372,18 +372,18 @@ impl Identity {
         };
         let key_id = derived_id(b"key", presented.as_bytes());
         let address = client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
-        let rate = BucketLimit { rate: Rate::per_sec(OPEN_ADDRESS_RPS), burst: OPEN_ADDRESS_RPS };
+        let rate = BucketLimit { rate: Rate::per_sec(FAIL_OPEN_ADDRESS_RPS), burst: FAIL_OPEN_ADDRESS_RPS };
         Some(Arc::new(Caller {
             key_id,
             key_name: "unchecked".into(),
             key_prefix: "unchecked".into(),
             user: None,
             team: None,
-            tier: OPEN_TIER,
-            priority: OPEN_TIER.priority(),
+            tier: FAIL_OPEN_TIER,
+            priority: FAIL_OPEN_TIER.priority(),
             ceiling: Priority(9),
             tenants: Arc::new([
-                tenant(key_id, None, Some(OPEN_DAY_TOKENS)),
+                tenant(key_id, None, Some(FAIL_OPEN_DAY_TOKENS)),
                 tenant(derived_id(b"address", address.as_bytes()), Some(rate), None),
             ]),
             session: None,
@@ -393,7 +393,7 @@ impl Identity {
             expires_at: None,
             versions: [1, 0, 0],
             details: Default::default(),
-            request_tokens_max: Some(OPEN_REQUEST_TOKENS),
+            request_tokens_max: Some(FAIL_OPEN_REQUEST_TOKENS),
             degraded: Some(FAIL_OPEN),
             pass: None,
         }))
@@ -423,13 +423,13 @@ impl Identity {
 
     /// Returns whether the database is unavailable.
     pub fn database_is_down(&self) -> bool {
-        self.inner.layers.sql.is_open()
+        self.inner.layers.sql_breaker.is_open()
     }
 
     /// Extends the timeout of a database operation by enough measured round trips for a new connection and a
     /// transaction.
     pub fn allow_for_distance(&self, timeout: Duration) -> Duration {
-        self.inner.layers.sql.allow_for_distance(timeout)
+        self.inner.layers.sql_breaker.allow_for_distance(timeout)
     }
 
     /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
@@ -445,7 +445,7 @@ impl Identity {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>> + Send,
     ) -> Result<T, sqlx::Error> {
-        self.inner.layers.sql.while_up(work).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        self.inner.layers.sql_breaker.while_up(work).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
     /// Returns the policy for keys that cannot be verified.
@@ -478,7 +478,7 @@ impl Identity {
         for _ in 1..REQUERIES_MAX {
             let epoch = cache.epoch();
             let LayerResult { lookup, promote, is_unconfirmed } = layers.lookup(&hash, cache, epoch).await;
-            let ttl = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
+            let ttl = u64::try_from(jittered(layers.cache_ttl).as_micros()).unwrap_or(u64::MAX);
             if cache.insert(hash, epoch, &lookup, if is_unconfirmed { STALE_TTL_US } else { ttl }) {
                 if let Some(record) = promote {
                     let layers = Arc::clone(layers);

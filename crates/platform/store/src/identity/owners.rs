@@ -26,7 +26,7 @@ pub struct MemberKeys {
     /// The priority of member keys.
     pub priority: Option<Priority>,
     /// The maximum number of keys that each member can create for themselves.
-    pub most: u64,
+    pub max_keys: u64,
 }
 
 /// A partial update of [`MemberKeys`]. Fields that are `None` are unchanged.
@@ -39,7 +39,7 @@ pub struct MemberKeysChange {
     /// The new priority. `Some(None)` removes the priority.
     pub priority: Option<Option<Priority>>,
     /// The maximum number of keys that each member can create.
-    pub most: Option<u64>,
+    pub max_keys: Option<u64>,
 }
 
 impl MemberKeysChange {
@@ -50,7 +50,7 @@ impl MemberKeysChange {
             profile: self.profile.clone().unwrap_or(current.profile),
             models: self.models.clone().unwrap_or(current.models),
             priority: self.priority.unwrap_or(current.priority),
-            most: self.most.unwrap_or(current.most),
+            max_keys: self.max_keys.unwrap_or(current.max_keys),
         }
     }
 }

@@ -33,10 +33,10 @@ const NEGATIVE_TTL_US: u64 = 1_000_000;
 pub enum PayerError {
     /// The end user is suspended or was removed.
     #[error("Your access to this service is suspended. Contact your administrator.")]
-    PersonRefused,
+    EndUserRejected,
     /// The name is too long.
     #[error("The end-user or team name in the request must be at most {NAME_BYTES_MAX} bytes long.")]
-    TooLong,
+    NameTooLong,
     /// The key's user is not a member of the team, or the team is suspended.
     #[error("This API key cannot bill the team in the X-Tokligence-Team header. Run `gateway me` to list your teams.")]
     NotMember,
@@ -52,7 +52,7 @@ pub enum PayerError {
 #[derive(Clone, Debug)]
 struct Payer {
     limits: OwnerLimits,
-    is_refused: bool,
+    is_rejected: bool,
     priority: Option<Priority>,
 }
 
@@ -83,7 +83,7 @@ impl From<Owner> for Payer {
                 regions,
                 allowed_ips,
             },
-            is_refused: owner.removed_at.is_some() || owner.suspended_at.is_some(),
+            is_rejected: owner.removed_at.is_some() || owner.suspended_at.is_some(),
             priority: members.priority,
         }
     }
@@ -95,7 +95,7 @@ struct CachedPayer {
     fresh_until_boot_us: u64,
     /// Whether the database failed to respond. If so, it is not queried again for a short time, even if the ledger
     /// reports a change.
-    is_guess: bool,
+    is_unconfirmed: bool,
 }
 
 /// The cache of payers. End users are keyed by ID. Teams are keyed by a digest of the requesting key and the team name
@@ -128,14 +128,14 @@ impl Identity {
     pub async fn caller_for_end_user(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
         let record = caller.details.record.as_deref();
         let name = name.trim();
-        let Some((record, end_users)) = record.and_then(|record| Some((record, record.people.as_ref()?))) else {
+        let Some((record, end_users)) = record.and_then(|record| Some((record, record.end_users.as_ref()?))) else {
             return Ok(caller.clone());
         };
         if name.is_empty() {
             return Ok(caller.clone());
         }
         if name.len() > NAME_BYTES_MAX {
-            return Err(PayerError::TooLong);
+            return Err(PayerError::NameTooLong);
         }
         // Email addresses are case-insensitive, but IDs are not.
         let name = if name.contains('@') { name.to_lowercase() } else { name.to_owned() };
@@ -143,14 +143,14 @@ impl Identity {
         let scope = Scope::end_user(std::array::from_fn(|at| hash.0[at]));
         let found = self.payer(scope.id, ScopeKind::User, self.store().ensure_end_user(scope, record.id, &name)).await;
         let user = match found.payer {
-            Some(payer) if payer.is_refused => return Err(PayerError::PersonRefused),
+            Some(payer) if payer.is_rejected => return Err(PayerError::EndUserRejected),
             Some(payer) => payer.limits.clone(),
             // Without the database, count usage under the same ID with the limits for new end users. Any version in the
             // ledger takes precedence over these limits.
             None => OwnerLimits { id: scope.id, limits: end_users.limits, ..OwnerLimits::default() },
         };
         let record = Record { user: Some(user), ..record.clone() };
-        self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::PersonRefused)
+        self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::EndUserRejected)
     }
 
     /// Returns the caller acting as a member of one of its user's teams.
@@ -162,7 +162,7 @@ impl Identity {
             return Err(PayerError::NotMember);
         };
         if team.len() > NAME_BYTES_MAX {
-            return Err(PayerError::TooLong);
+            return Err(PayerError::NameTooLong);
         }
         // The cache key includes the versions, so that membership is checked again after the user leaves a team.
         let hash = KeyHash::from_secret(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
@@ -170,8 +170,8 @@ impl Identity {
         let found = self.payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, query).await;
         let payer = match found.payer {
             Some(payer) if Some(payer.limits.id) == caller.team => return Ok(caller.clone()),
-            Some(payer) if !payer.is_refused => payer,
-            None if found.is_guess => return Err(PayerError::StoresDown),
+            Some(payer) if !payer.is_rejected => payer,
+            None if found.is_unconfirmed => return Err(PayerError::StoresDown),
             _ => return Err(PayerError::NotMember),
         };
         let most_urgent = payer.priority.map_or(0, |priority| priority.0);
@@ -198,13 +198,13 @@ impl Identity {
         let is_changed = |payer: &Arc<Payer>| {
             let scope = Scope { kind, id: payer.limits.id };
             let version = payer.limits.version;
-            let newer = layers.verdicts.get().and_then(|ledger| ledger.newer_limits(scope, version));
+            let newer = layers.ledger.get().and_then(|ledger| ledger.newer_limits(scope, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
         let known = payers.0.lock().get(&cache_key).cloned();
         if let Some(known) = &known
             && boot_us() < known.fresh_until_boot_us
-            && (known.is_guess || !known.payer.as_ref().is_some_and(is_changed))
+            && (known.is_unconfirmed || !known.payer.as_ref().is_some_and(is_changed))
         {
             return known.clone();
         }
@@ -217,10 +217,9 @@ impl Identity {
             }
             Err(_) => (known.and_then(|known| known.payer), true),
         };
-        let ttl_us = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
+        let ttl_us = u64::try_from(jittered(layers.cache_ttl).as_micros()).unwrap_or(u64::MAX);
         let fresh_us = if is_unconfirmed || payer.is_none() { NEGATIVE_TTL_US } else { ttl_us };
-        let found =
-            CachedPayer { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess: is_unconfirmed };
+        let found = CachedPayer { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_unconfirmed };
         payers.0.lock().put(cache_key, found.clone());
         found
     }

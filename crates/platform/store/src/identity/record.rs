@@ -49,7 +49,7 @@ pub(super) struct Record {
     /// The time at which this secret of the key expires.
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
-    pub(super) people: Option<EndUserSettings>,
+    pub(super) end_users: Option<EndUserSettings>,
     /// The non-empty allow-lists of the key, its profile and its user's profile.
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
@@ -58,7 +58,7 @@ pub(super) struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EndUserSettings {
     /// The source of the end-user identity: a header name or `user`.
-    pub(super) by: String,
+    pub(super) source: String,
     /// The limits for a new end user.
     pub(super) limits: Limits,
 }
@@ -101,10 +101,10 @@ impl Record {
             details: CallerDetails {
                 user_name: self.user.as_ref().and_then(|user| user.name.clone()),
                 team_name: self.team.as_ref().and_then(|team| team.name.clone()),
-                of_models: self.model_tenants(),
+                model_quotas: self.model_tenants(),
                 regions: self.team.as_ref().filter(|team| !team.regions.is_empty()).map(|team| team.regions[..].into()),
                 allowed_ips: [self.allowed_ips.as_slice(), self.team_allowed_ips()].concat(),
-                record: (self.user.is_some() || self.people.is_some()).then(|| Arc::new(self.clone())),
+                record: (self.user.is_some() || self.end_users.is_some()).then(|| Arc::new(self.clone())),
             },
             scopes: self.scopes,
             role: self.role,
@@ -208,9 +208,9 @@ impl Record {
                 names.iter().for_each(|name| put_text(&mut out, name));
             }
         }
-        out.push(u8::from(self.people.is_some()));
-        if let Some(end_users) = &self.people {
-            put_text(&mut out, &end_users.by);
+        out.push(u8::from(self.end_users.is_some()));
+        if let Some(end_users) = &self.end_users {
+            put_text(&mut out, &end_users.source);
             put_limits(&mut out, 0, &end_users.limits);
         }
         out
@@ -225,7 +225,7 @@ impl Record {
             }
         }
         if fields.byte()? > 0 {
-            self.people = Some(EndUserSettings { by: fields.text()?, limits: fields.limits()?.1 });
+            self.end_users = Some(EndUserSettings { source: fields.text()?, limits: fields.limits()?.1 });
         }
         Some(())
     }
@@ -268,7 +268,7 @@ impl Record {
             models,
             expires_at,
             model_quotas: Vec::new(),
-            people: None,
+            end_users: None,
             allowed_ips: Vec::new(),
         };
         if format_version >= VERSION_EXTENDED {
@@ -398,7 +398,7 @@ mod tests {
             models: vec!["gpt-*".into(), String::new()],
             expires_at: Some(u64::MAX),
             model_quotas: Vec::new(),
-            people: None,
+            end_users: None,
             allowed_ips: Vec::new(),
         }
     }
@@ -472,7 +472,7 @@ mod tests {
                 ..record()
             },
             Record { team: Some(OwnerLimits { regions: vec!["eu".into()], ..OwnerLimits::default() }), ..record() },
-            Record { people: Some(EndUserSettings { by: "user".into(), limits: record().limits }), ..record() },
+            Record { end_users: Some(EndUserSettings { source: "user".into(), limits: record().limits }), ..record() },
         ] {
             let bytes = more.encode(&HASH);
             assert_eq!((bytes[0], Record::decode(&HASH, &bytes)), (VERSION_EXTENDED, Some(more)));

@@ -41,7 +41,7 @@ pub(super) struct Redis {
     connection: Mutex<Option<Connection>>,
     /// The keys whose lookups received no response. Probes repeat these lookups, because a cluster can be unable to
     /// serve some keys while its other servers respond.
-    unanswered: Lock<Vec<KeyHash>>,
+    failed_lookups: Lock<Vec<KeyHash>>,
 }
 
 #[derive(Clone)]
@@ -54,13 +54,13 @@ enum Connection {
 pub(super) struct CachedRecord {
     pub(super) hash: KeyHash,
     pub(super) record: Record,
-    pub(super) keep: Duration,
+    pub(super) ttl: Duration,
 }
 
 impl Redis {
     /// Creates a client for these servers without connecting.
     pub(super) fn new(servers: RedisServers) -> Self {
-        Self { servers, connection: Mutex::default(), unanswered: Lock::default() }
+        Self { servers, connection: Mutex::default(), failed_lookups: Lock::default() }
     }
 
     /// Replaces the connection.
@@ -75,12 +75,12 @@ impl Redis {
     pub(super) async fn ping(&self) -> RedisResult<()> {
         let mut connection = self.connection().await?;
         cmd("PING").query_async::<()>(&mut connection).await?;
-        let retries = take(&mut *self.unanswered.lock());
+        let retries = take(&mut *self.failed_lookups.lock());
         self.fetch(&connection, &retries).await.map(drop)
     }
 
     async fn connect(&self) -> RedisResult<Connection> {
-        let RedisServers { known, are_cluster, tls } = &self.servers;
+        let RedisServers { servers: known, is_cluster: are_cluster, tls } = &self.servers;
         let certificates = match tls.clone() {
             Some(files) => Some(jobs::blocking::run(move || files.read()).await?),
             None => None,
@@ -135,7 +135,7 @@ impl Redis {
         let connection = self.connection().await?;
         let parts = records_to_put.chunks(connection.keys_per_command()).map(async |records_to_put| {
             let mut all = redis::pipe();
-            for CachedRecord { hash, record, keep } in records_to_put {
+            for CachedRecord { hash, record, ttl: keep } in records_to_put {
                 let ttl_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX).max(1);
                 all.cmd("SET").arg(redis_key(hash)).arg(record.encode(hash)).arg("PX").arg(ttl_ms).ignore();
             }
@@ -182,7 +182,7 @@ impl LookupGuard<'_> {
 
 impl Drop for LookupGuard<'_> {
     fn drop(&mut self) {
-        let mut unanswered = self.redis.unanswered.lock();
+        let mut unanswered = self.redis.failed_lookups.lock();
         if unanswered.len() < FAILED_LOOKUPS_MAX {
             unanswered.extend(self.hash);
         }

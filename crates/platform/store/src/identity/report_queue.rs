@@ -30,7 +30,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportSize {
     /// All rows in a time range.
-    Sum,
+    Aggregation,
     /// One page of rows.
     Page,
     /// A further page of a report that has already started. It waits without a timeout.
@@ -41,30 +41,30 @@ pub enum ReportSize {
 #[derive(Debug)]
 pub(super) struct ReportQueue {
     running: Arc<Semaphore>,
-    sums: Arc<Semaphore>,
+    aggregations: Arc<Semaphore>,
     waiting: AtomicUsize,
     wait_max: Duration,
     /// The moving average of the duration of recent aggregations.
-    took_us: AtomicU64,
+    average_duration_us: AtomicU64,
 }
 
 impl Default for ReportQueue {
     fn default() -> Self {
         Self {
             running: Arc::new(Semaphore::new(RUNNING_MAX)),
-            sums: Arc::new(Semaphore::new(AGGREGATIONS_MAX)),
+            aggregations: Arc::new(Semaphore::new(AGGREGATIONS_MAX)),
             waiting: AtomicUsize::new(0),
             wait_max: WAIT_MAX,
-            took_us: AtomicU64::new(0),
+            average_duration_us: AtomicU64::new(0),
         }
     }
 }
 
 /// A permit to run a report, which is released on drop.
 pub(super) struct ReportPermit {
-    reports: Arc<ReportQueue>,
+    queue: Arc<ReportQueue>,
     size: ReportSize,
-    began_us: u64,
+    started_us: u64,
     _permits: (Option<OwnedSemaphorePermit>, OwnedSemaphorePermit),
 }
 
@@ -80,9 +80,9 @@ impl ReportQueue {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waits = WaitGuard(&self.waiting);
         let acquiring = async {
-            let sum = if size == ReportSize::Sum { Some(permit(&self.sums).await) } else { None };
+            let sum = if size == ReportSize::Aggregation { Some(permit(&self.aggregations).await) } else { None };
             let permits = (sum, permit(&self.running).await);
-            ReportPermit { reports: Arc::clone(self), size, began_us: boot_us(), _permits: permits }
+            ReportPermit { queue: Arc::clone(self), size, started_us: boot_us(), _permits: permits }
         };
         if size == ReportSize::NextPage {
             return Ok(acquiring.await);
@@ -96,7 +96,7 @@ impl ReportQueue {
     /// Returns a `Busy` error with a retry delay estimated from the duration of recent aggregations.
     fn busy_error(&self) -> StoreError {
         let waiting = self.waiting.load(Ordering::Relaxed);
-        let took = Duration::from_micros(self.took_us.load(Ordering::Relaxed));
+        let took = Duration::from_micros(self.average_duration_us.load(Ordering::Relaxed));
         let all = took.saturating_mul(u32::try_from(waiting / AGGREGATIONS_MAX + 1).unwrap_or(u32::MAX));
         let retry_after = all.clamp(Duration::from_secs(1), RETRY_AFTER_MAX);
         StoreError::Busy { running: RUNNING_MAX - self.running.available_permits(), waiting, retry_after }
@@ -115,10 +115,10 @@ impl Drop for WaitGuard<'_> {
 
 impl Drop for ReportPermit {
     fn drop(&mut self) {
-        if self.size == ReportSize::Sum {
-            let took_us = boot_us().saturating_sub(self.began_us);
-            let before = self.reports.took_us.load(Ordering::Relaxed);
-            self.reports.took_us.store((3 * before + took_us) / 4, Ordering::Relaxed);
+        if self.size == ReportSize::Aggregation {
+            let took_us = boot_us().saturating_sub(self.started_us);
+            let before = self.queue.average_duration_us.load(Ordering::Relaxed);
+            self.queue.average_duration_us.store((3 * before + took_us) / 4, Ordering::Relaxed);
         }
     }
 }
@@ -131,14 +131,16 @@ mod tests {
     #[tokio::test]
     async fn reports_run_serially_pages_run_alongside_and_excess_gets_a_retry_time() {
         let reports = Arc::new(ReportQueue { wait_max: Duration::from_secs(2), ..ReportQueue::default() });
-        let sums: Vec<_> =
-            (0..AGGREGATIONS_MAX).map(|_| reports.acquire(ReportSize::Sum).now_or_never().unwrap().unwrap()).collect();
+        let sums: Vec<_> = (0..AGGREGATIONS_MAX)
+            .map(|_| reports.acquire(ReportSize::Aggregation).now_or_never().unwrap().unwrap())
+            .collect();
         let page = reports.acquire(ReportSize::Page).now_or_never().unwrap().unwrap();
-        let mut waiting: Vec<_> = (0..WAITING_MAX).map(|_| Box::pin(reports.acquire(ReportSize::Sum))).collect();
+        let mut waiting: Vec<_> =
+            (0..WAITING_MAX).map(|_| Box::pin(reports.acquire(ReportSize::Aggregation))).collect();
         for turn in &mut waiting {
             assert!(turn.as_mut().now_or_never().is_none());
         }
-        let refused = reports.acquire(ReportSize::Sum).now_or_never().unwrap().err().unwrap();
+        let refused = reports.acquire(ReportSize::Aggregation).now_or_never().unwrap().err().unwrap();
         assert!(
             matches!(refused, StoreError::Busy { running: RUNNING_MAX, retry_after, .. } if retry_after.as_secs() >= 1)
         );
@@ -150,9 +152,10 @@ mod tests {
         assert!(waiting.remove(0).await.is_ok());
         drop(waiting);
         assert_eq!(reports.waiting.load(Ordering::Relaxed), 0);
-        let long: Vec<_> =
-            (0..AGGREGATIONS_MAX).map(|_| reports.acquire(ReportSize::Sum).now_or_never().unwrap().unwrap()).collect();
-        assert!(matches!(reports.acquire(ReportSize::Sum).await, Err(StoreError::Busy { .. })));
+        let long: Vec<_> = (0..AGGREGATIONS_MAX)
+            .map(|_| reports.acquire(ReportSize::Aggregation).now_or_never().unwrap().unwrap())
+            .collect();
+        assert!(matches!(reports.acquire(ReportSize::Aggregation).await, Err(StoreError::Busy { .. })));
         drop(long);
     }
 }

@@ -16,7 +16,7 @@ pub enum RouteGroup {
     /// The admin routes, to the extent that the role of the key's user allows.
     Admin,
     /// The routes for managing the keys of this key's owner.
-    Own,
+    SelfService,
     /// Image generation and OCR.
     Images,
     /// Speech, transcription and voice conversations.
@@ -26,7 +26,7 @@ pub enum RouteGroup {
 impl RouteGroup {
     /// All route groups.
     pub const ALL: [Self; 7] =
-        [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::Own, Self::Images, Self::Audio];
+        [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::SelfService, Self::Images, Self::Audio];
 
     /// Returns the group that a route belongs to.
     pub fn for_route(route: &Route) -> Self {
@@ -46,7 +46,7 @@ impl RouteGroup {
             Self::Embeddings => "embeddings",
             Self::Models => "models",
             Self::Admin => "admin",
-            Self::Own => "own",
+            Self::SelfService => "own",
             Self::Images => "images",
             Self::Audio => "audio",
         }
@@ -81,7 +81,11 @@ impl Scopes {
 
     /// Returns whether the routes of `group` are allowed.
     pub fn allows(self, group: RouteGroup) -> bool {
-        if self.0 == 0 { !matches!(group, RouteGroup::Admin | RouteGroup::Own) } else { self.0 & group.bit() != 0 }
+        if self.0 == 0 {
+            !matches!(group, RouteGroup::Admin | RouteGroup::SelfService)
+        } else {
+            self.0 & group.bit() != 0
+        }
     }
 
     /// Returns the names of the groups in the set.

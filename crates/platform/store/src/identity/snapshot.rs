@@ -156,7 +156,7 @@ mod tests {
     fn record(name: &str) -> Record {
         Record {
             model_quotas: Vec::new(),
-            people: None,
+            end_users: None,
             allowed_ips: Vec::new(),
             id: [1; 16],
             name: name.into(),

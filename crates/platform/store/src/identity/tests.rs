@@ -54,7 +54,7 @@ async fn the_snapshot_of_an_unchanged_store_is_confirmed_and_not_retaken() {
         redis_url: String::new(),
         snapshot: Some(dir.path().join("keys.snapshot")),
         snapshot_refresh: Duration::from_millis(5),
-        believed: Duration::from_secs(60),
+        cache_ttl: Duration::from_secs(60),
         keys_in_memory: 10,
         mode: KeyMode::FailClosed,
         jobs: jobs::Jobs::default(),

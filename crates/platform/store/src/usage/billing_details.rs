@@ -94,8 +94,8 @@ impl BillingDetails {
             characters,
             pages,
             requests,
-            usage.repeated_at_percent.is_some().into(),
-            usage.repeated_at_percent.unwrap_or(0).into(),
+            usage.cache_hit_price_percent.is_some().into(),
+            usage.cache_hit_price_percent.unwrap_or(0).into(),
             class,
             terms.kind.map_or(0, EndpointKind::number),
         ];
@@ -204,7 +204,7 @@ impl BillingDetails {
             video,
             image_options: ImageOptions::parse(self.values("size").next(), self.values("quality").next()),
             units: Units { images, milliseconds, characters, pages, requests },
-            repeated_at_percent: u8::try_from(repeated_percent).ok().filter(|_| repeated > 0),
+            cache_hit_price_percent: u8::try_from(repeated_percent).ok().filter(|_| repeated > 0),
             hosted: HostedCalls {
                 web_searches,
                 file_searches,

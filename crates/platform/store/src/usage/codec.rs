@@ -30,7 +30,7 @@ const HEADER_LEN: usize = 8;
 const LENGTH_MIN: usize = 10;
 const LENGTH_MAX: usize = 8 * 1024;
 const STRING_MAX: usize = 512;
-const FINDINGS_MAX: usize = 4 * 1024;
+const GUARDRAIL_MATCH_BYTES_MAX: usize = 4 * 1024;
 
 const KIND_HEADER: u8 = 0;
 const KIND_INTENT: u8 = 1;
@@ -58,11 +58,11 @@ pub(super) enum Record {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame {
     /// A complete, valid record.
-    Whole { record: Record, bytes: usize, synced: u64 },
+    Complete { record: Record, bytes: usize, synced: u64 },
     /// An incomplete record, or no data.
-    Short,
+    Incomplete,
     /// Invalid data, with a description of the problem.
-    Bad(&'static str),
+    Invalid(&'static str),
     /// A record in a newer format version.
     Newer(u8),
 }
@@ -88,10 +88,11 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     let begin = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_LEN]);
     buffer.extend_from_slice(&synced.to_le_bytes());
-    let has_newest =
-        matches!(write, RecordRef::Settled(_, settled) if settled.id_at_provider.is_some() || settled.billed.is_some());
+    let has_newest = matches!(write, RecordRef::Settled(_, settled) if settled.provider_request_id.is_some() || settled.billing_details.is_some());
     buffer.push(match write {
-        RecordRef::Settled(_, SettledAttempt { billed: Some(billed), .. }) if !billed.words.is_empty() => VERSION,
+        RecordRef::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty() => {
+            VERSION
+        }
         RecordRef::Decision(_) => VERSION_WITH_TERMS,
         _ if has_newest => VERSION_WITH_TERMS,
         _ => COMPAT_VERSION,
@@ -110,11 +111,11 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
             buffer.push(KIND_SETTLED);
             put_intent(buffer, intent);
             put_settled(buffer, settled);
-            put_findings(buffer, settled.findings.as_deref().unwrap_or_default());
+            put_guardrail_matches(buffer, settled.guardrail_matches.as_deref().unwrap_or_default());
             if has_newest {
-                put_string(buffer, settled.id_at_provider.as_deref().unwrap_or_default());
+                put_string(buffer, settled.provider_request_id.as_deref().unwrap_or_default());
             }
-            settled.billed.iter().for_each(|billed| put_billed(buffer, billed));
+            settled.billing_details.iter().for_each(|billed| put_billing_details(buffer, billed));
         }
         RecordRef::Void(call) => {
             buffer.push(KIND_VOID);
@@ -137,26 +138,26 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
 /// Decodes the record at the start of `bytes`.
 pub(super) fn decode(bytes: &[u8]) -> Frame {
     let mut head = RecordReader { rest: bytes, version: VERSION };
-    let (Some(length), Some(crc)) = (head.u32(), head.u32()) else { return Frame::Short };
+    let (Some(length), Some(crc)) = (head.u32(), head.u32()) else { return Frame::Incomplete };
     let length = length as usize;
     if !(LENGTH_MIN..=LENGTH_MAX).contains(&length) {
-        return Frame::Bad("invalid record length");
+        return Frame::Invalid("invalid record length");
     }
-    let Some(body) = head.take(length) else { return Frame::Short };
+    let Some(body) = head.take(length) else { return Frame::Incomplete };
     if crc32fast::hash(body) != crc {
-        return Frame::Bad("checksum mismatch");
+        return Frame::Invalid("checksum mismatch");
     }
     let mut fields = RecordReader { rest: body, version: VERSION };
     let (Some(synced), Some(version), Some(kind)) = (fields.u64(), fields.u8(), fields.u8()) else {
-        return Frame::Bad("incomplete record");
+        return Frame::Invalid("incomplete record");
     };
     if !(1..=VERSION).contains(&version) {
         return Frame::Newer(version);
     }
     fields.version = version;
     match fields.record(kind) {
-        Some(record) if fields.rest.is_empty() => Frame::Whole { record, bytes: HEADER_LEN + length, synced },
-        _ => Frame::Bad("unknown record format"),
+        Some(record) if fields.rest.is_empty() => Frame::Complete { record, bytes: HEADER_LEN + length, synced },
+        _ => Frame::Invalid("unknown record format"),
     }
 }
 
@@ -174,7 +175,7 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
 }
 
 /// Encodes billing details. The second group of numbers is omitted if it is all zero and no words follow.
-fn put_billed(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingDetails) {
+fn put_billing_details(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingDetails) {
     for (nth, indexes) in JOURNAL_ORDER.into_iter().enumerate() {
         let numbers = indexes.iter().map(|index| numbers[*index]);
         let set = numbers.clone().enumerate().fold(0u16, |set, (bit, number)| set | u16::from(number > 0) << bit);
@@ -188,8 +189,8 @@ fn put_billed(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingD
 }
 
 /// Encodes as many complete guardrail matches as fit.
-fn put_findings(buffer: &mut Vec<u8>, text: &str) {
-    let end = match text.as_bytes().get(..=FINDINGS_MAX) {
+fn put_guardrail_matches(buffer: &mut Vec<u8>, text: &str) {
+    let end = match text.as_bytes().get(..=GUARDRAIL_MATCH_BYTES_MAX) {
         Some(start) => start.iter().rposition(|&byte| byte == b' ').unwrap_or(0),
         None => text.len(),
     };
@@ -204,7 +205,7 @@ fn put_id(buffer: &mut Vec<u8>, id: Option<[u8; 16]>) {
 
 fn put_call(buffer: &mut Vec<u8>, call: CallId) {
     buffer.extend_from_slice(&call.request.0);
-    buffer.push(call.call);
+    buffer.push(call.attempt);
 }
 
 fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
@@ -315,7 +316,7 @@ impl<'a> RecordReader<'a> {
     }
 
     fn call(&mut self) -> Option<CallId> {
-        Some(CallId { request: RequestId(self.array()?), call: self.u8()? })
+        Some(CallId { request: RequestId(self.array()?), attempt: self.u8()? })
     }
 
     fn intent(&mut self) -> Option<Intent> {
@@ -366,9 +367,13 @@ impl<'a> RecordReader<'a> {
             latency_us: self.u64()?,
             wait_us: self.u64()?,
             cost_nano_usd: self.since_version(3, Self::u64)?,
-            findings: self.since_version(6, Self::text)?,
-            id_at_provider: self.since_version(8, Self::text)?,
-            billed: if self.version < 8 || self.rest.is_empty() { None } else { Some(self.billing_details()?) },
+            guardrail_matches: self.since_version(6, Self::text)?,
+            provider_request_id: self.since_version(8, Self::text)?,
+            billing_details: if self.version < 8 || self.rest.is_empty() {
+                None
+            } else {
+                Some(self.billing_details()?)
+            },
         })
     }
 
@@ -417,7 +422,7 @@ mod tests {
         for (said, bytes) in [("cached=7 class=flex", chat), ("images=3", drawn)] {
             let billed = BillingDetails::parse(said).unwrap();
             let mut written = Vec::new();
-            put_billed(&mut written, &billed);
+            put_billing_details(&mut written, &billed);
             assert_eq!(written, bytes);
             assert_eq!(RecordReader { rest: bytes, version: 8 }.billing_details(), Some(billed));
         }
@@ -437,21 +442,22 @@ mod tests {
         let mut of_session = full.clone();
         of_session.session = Some([4; 16]);
         let unsure = |reason| SettledAttempt { incomplete: Some(reason), ..settled(6) };
-        let found = SettledAttempt { findings: Some("card=monitor:1 email=redact:2".into()), ..settled(8) };
+        let found = SettledAttempt { guardrail_matches: Some("card=monitor:1 email=redact:2".into()), ..settled(8) };
         let tagged = Intent { tag: Some("größer".into()), ..full.clone() };
         let mut of_hour = full.clone();
         of_hour.counted.windows.quarter = 1_992_763;
-        let named = SettledAttempt { id_at_provider: Some("req_011CSHoEeqs5C35K2UUqR7Fy".into()), ..found.clone() };
+        let named =
+            SettledAttempt { provider_request_id: Some("req_011CSHoEeqs5C35K2UUqR7Fy".into()), ..found.clone() };
         vec![
             Record::Intent(tagged.clone()),
             Record::Intent(of_hour),
             Record::Settled(
                 tagged.clone(),
-                SettledAttempt { billed: BillingDetails::parse("cached=7 class=flex"), ..settled(9) },
+                SettledAttempt { billing_details: BillingDetails::parse("cached=7 class=flex"), ..settled(9) },
             ),
             Record::Settled(
                 tagged.clone(),
-                SettledAttempt { billed: BillingDetails::parse("cached=7 sub_call=m,1,2,3"), ..settled(9) },
+                SettledAttempt { billing_details: BillingDetails::parse("cached=7 sub_call=m,1,2,3"), ..settled(9) },
             ),
             Record::Settled(tagged.clone(), settled(9)),
             Record::Settled(tagged.clone(), named),
@@ -502,9 +508,9 @@ mod tests {
                 let bytes = std::fs::read(dir.path().join("usage").join(segment)).unwrap();
                 let mut rest = &bytes[..];
                 while !rest.is_empty() {
-                    let Frame::Whole { record, bytes, synced } = decode(rest) else { panic!("{:?}", decode(rest)) };
+                    let Frame::Complete { record, bytes, synced } = decode(rest) else { panic!("{:?}", decode(rest)) };
                     versions.insert(rest[HEADER_LEN + 8]);
-                    let Frame::Whole { record: again, .. } = decode(&written(&record, synced)) else {
+                    let Frame::Complete { record: again, .. } = decode(&written(&record, synced)) else {
                         panic!("{record:?}")
                     };
                     assert_eq!(again, record);
@@ -522,7 +528,7 @@ mod tests {
     fn records_round_trip() {
         for record in samples() {
             let bytes = bytes_of(&record);
-            let whole = Frame::Whole { record, bytes: bytes.len(), synced: 77 };
+            let whole = Frame::Complete { record, bytes: bytes.len(), synced: 77 };
             assert_eq!(decode(&bytes), whole);
             let more = [&bytes[..], &[9; 40]].concat();
             assert_eq!(decode(&more), whole);
@@ -532,10 +538,9 @@ mod tests {
     #[test]
     fn the_previous_release_reads_records_without_a_provider_id() {
         for record in samples() {
-            let has_id =
-                matches!(&record, Record::Settled(_, end) if end.id_at_provider.is_some() || end.billed.is_some());
+            let has_id = matches!(&record, Record::Settled(_, end) if end.provider_request_id.is_some() || end.billing_details.is_some());
             let has_id = has_id || matches!(record, Record::Decision(_));
-            let has_words = matches!(&record, Record::Settled(_, SettledAttempt { billed: Some(billed), .. }) if !billed.words.is_empty());
+            let has_words = matches!(&record, Record::Settled(_, SettledAttempt { billing_details: Some(billed), .. }) if !billed.words.is_empty());
             assert_eq!(bytes_of(&record)[HEADER_LEN + 8], 7 + u8::from(has_id) + u8::from(has_words), "{record:?}");
         }
     }
@@ -545,12 +550,12 @@ mod tests {
         for record in samples() {
             let bytes = bytes_of(&record);
             for end in 0..bytes.len() {
-                assert_eq!(decode(&bytes[..end]), Frame::Short, "{end}");
+                assert_eq!(decode(&bytes[..end]), Frame::Incomplete, "{end}");
             }
             for bit in 0..bytes.len() * 8 {
                 let mut flipped = bytes.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
-                assert!(matches!(decode(&flipped), Frame::Bad(_) | Frame::Short), "bit {bit}");
+                assert!(matches!(decode(&flipped), Frame::Invalid(_) | Frame::Incomplete), "bit {bit}");
             }
         }
     }
@@ -575,7 +580,7 @@ mod tests {
             set_version(&mut bytes, version);
             assert_eq!(
                 decode(&bytes),
-                Frame::Whole { record: record.clone(), bytes: bytes.len(), synced: 77 },
+                Frame::Complete { record: record.clone(), bytes: bytes.len(), synced: 77 },
                 "{version}"
             );
         }
@@ -597,21 +602,21 @@ mod tests {
     #[test]
     fn findings_that_do_not_fit_are_omitted_entirely() {
         let text = (0..400).map(|rule| format!("rule_{rule:03}=monitor:1")).collect::<Vec<_>>().join(" ");
-        let found = SettledAttempt { findings: Some(text.as_str().into()), ..settled(1) };
-        let Frame::Whole { record: Record::Settled(_, read), .. } =
+        let found = SettledAttempt { guardrail_matches: Some(text.as_str().into()), ..settled(1) };
+        let Frame::Complete { record: Record::Settled(_, read), .. } =
             decode(&bytes_of(&Record::Settled(intent(1), found)))
         else {
             panic!("not an end")
         };
         // 4 KiB holds 215 matches, separated by spaces.
-        assert_eq!(read.findings.as_deref(), Some(&text[..215 * 19 - 1]));
+        assert_eq!(read.guardrail_matches.as_deref(), Some(&text[..215 * 19 - 1]));
     }
 
     #[test]
     fn a_long_name_is_truncated_at_a_character_boundary() {
         let mut long = intent(1);
         long.model = "\u{20ac}".repeat(100_000).into();
-        let Frame::Whole { record: Record::Intent(read), .. } = decode(&bytes_of(&Record::Intent(long))) else {
+        let Frame::Complete { record: Record::Intent(read), .. } = decode(&bytes_of(&Record::Intent(long))) else {
             panic!("not an intent")
         };
         assert_eq!(&*read.model, "\u{20ac}".repeat(STRING_MAX / 3));

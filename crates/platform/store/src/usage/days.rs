@@ -11,7 +11,7 @@ const QUARTERS_PER_DAY: u64 = 96;
 /// A mapping from quarter hours to quota days and months, for the range that has data.
 pub(super) struct Days {
     /// The time zone's offsets, each as its first quarter hour and the number of quarter hours ahead of UTC.
-    ahead: Vec<(u64, i64)>,
+    utc_offsets: Vec<(u64, i64)>,
     /// The first day of each month.
     pub(super) months: Vec<u64>,
 }
@@ -52,19 +52,19 @@ impl Days {
         let last = last / QUARTERS_PER_DAY + 2;
         let month = |day: u64| date(day).get(..7).map(str::to_owned);
         let months = (first..=last).filter(|&day| day == first || month(day) != month(day - 1)).collect();
-        Ok(Self { ahead, months })
+        Ok(Self { utc_offsets: ahead, months })
     }
 
     /// Returns the SQL expression for a row's quota day: its `day` column, or the day of the quarter hour `at` if the
     /// ledger did not count the row.
     pub(super) fn day(&self, at: &str) -> String {
-        let mut ahead = self.ahead.iter().rev();
+        let mut ahead = self.utc_offsets.iter().rev();
         let last = ahead.next().map_or(0, |(_, ahead)| *ahead);
         // List the latest offset first, because `CASE` uses the first matching condition.
         let mut cases = String::new();
         let mut later_offset = last;
-        for (index, (_, earlier_offset)) in self.ahead.iter().enumerate().rev().skip(1) {
-            let from = self.ahead[index + 1].0;
+        for (index, (_, earlier_offset)) in self.utc_offsets.iter().enumerate().rev().skip(1) {
+            let from = self.utc_offsets[index + 1].0;
             cases.push_str(&format!("WHEN {at} >= {from} THEN {later_offset} "));
             later_offset = *earlier_offset;
         }

@@ -38,7 +38,7 @@ pub struct JournalOptions {
     /// The amount of shipped data to retain, so that a database restored from an older dump can receive it again.
     pub keep_bytes: u64,
     /// The maximum delay between writing a record and starting its sync.
-    pub sync_every: Duration,
+    pub sync_interval: Duration,
 }
 
 impl Default for JournalOptions {
@@ -48,7 +48,7 @@ impl Default for JournalOptions {
             boot_id: base::clock::boot_id(),
             segment_bytes: 16 * 1024 * 1024,
             keep_bytes: 128 * 1024 * 1024,
-            sync_every: Duration::from_millis(25),
+            sync_interval: Duration::from_millis(25),
         }
     }
 }
@@ -68,10 +68,10 @@ pub enum PreviousRun {
 #[derive(Clone, Debug)]
 pub struct RecoveredCalls {
     /// The circumstances of the previous run.
-    pub last_life: PreviousRun,
+    pub previous_run: PreviousRun,
     /// Whether the journal has every attempt of the runs that are not settled yet, because the machine has not rebooted
     /// since the first of those runs.
-    pub is_whole: bool,
+    pub is_complete: bool,
     /// The attempts without a recorded outcome. The caller must charge each in full and then pass it to
     /// [`Journal::write_off`].
     pub open: Vec<UnfinishedCall>,
@@ -85,16 +85,16 @@ pub struct Journal {
 
 struct Inner {
     writer: Arc<Writer>,
-    syncing: Option<JoinHandle<()>>,
-    last_life: PreviousRun,
-    is_whole: bool,
-    left: Mutex<HashMap<CallId, (UnfinishedCall, u64)>>,
+    sync_thread: Option<JoinHandle<()>>,
+    previous_run: PreviousRun,
+    is_complete: bool,
+    unfinished: Mutex<HashMap<CallId, (UnfinishedCall, u64)>>,
     id: JournalId,
-    room: DiskSpaceCheck,
+    disk_space: DiskSpaceCheck,
     implausible: broadcast::Sender<(Intent, SettledAttempt)>,
     written_off: AtomicU64,
     /// The lock file, which stays locked while this process has the journal open.
-    _in_use: File,
+    _lock_file: File,
 }
 
 impl Journal {
@@ -126,7 +126,7 @@ impl Journal {
         }
         let writer = Arc::new(Writer::new(dir, options, old)?);
         let thread_writer = Arc::clone(&writer);
-        let sync_interval = options.sync_every;
+        let sync_interval = options.sync_interval;
         let syncing = std::thread::Builder::new()
             .name("usage-sync".to_owned())
             .spawn(move || thread_writer.sync_in_groups(sync_interval))
@@ -139,15 +139,15 @@ impl Journal {
         let written_off = AtomicU64::new(0);
         let inner = Inner {
             writer,
-            syncing,
-            last_life: previous_run,
-            is_whole: is_complete,
-            left: unfinished,
+            sync_thread: syncing,
+            previous_run,
+            is_complete,
+            unfinished,
             id,
-            room: disk_space,
+            disk_space,
             implausible,
             written_off,
-            _in_use: lock_file,
+            _lock_file: lock_file,
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -179,9 +179,9 @@ impl Journal {
     /// attempt of this run.
     pub fn recover(&self) -> RecoveredCalls {
         let mut open: Vec<UnfinishedCall> =
-            self.inner.left.lock().values().map(|(unfinished, _)| unfinished.clone()).collect();
+            self.inner.unfinished.lock().values().map(|(unfinished, _)| unfinished.clone()).collect();
         open.sort_by_key(|unfinished| unfinished.intent.call);
-        RecoveredCalls { last_life: self.inner.last_life, is_whole: self.inner.is_whole, open }
+        RecoveredCalls { previous_run: self.inner.previous_run, is_complete: self.inner.is_complete, open }
     }
 
     /// Calls `visit` for each attempt of an earlier run that is still in the journal, first with the intent alone and
@@ -217,10 +217,10 @@ impl Journal {
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
-        let Some((_, segment)) = self.inner.left.lock().get(&intent.call).cloned() else { return Ok(()) };
+        let Some((_, segment)) = self.inner.unfinished.lock().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished_outcome(Status::Lost, intent, 0);
         self.inner.writer.end_call(RecordRef::Settled(intent, &lost), None, segment)?;
-        self.inner.left.lock().remove(&intent.call);
+        self.inner.unfinished.lock().remove(&intent.call);
         Ok(())
     }
 
@@ -231,7 +231,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    pub fn write_off_rest(&self, incarnation: Incarnation, pool: &str, tokens: u64) -> io::Result<()> {
+    pub fn write_off_remainder(&self, incarnation: Incarnation, pool: &str, tokens: u64) -> io::Result<()> {
         let intent = Intent {
             call: lost_call(incarnation, pool),
             incarnation,
@@ -264,7 +264,7 @@ impl Journal {
     /// Returns whether the journal is currently unwritable, in which case no attempt may be sent. The cause has been
     /// logged.
     pub fn has_failed(&self) -> bool {
-        self.inner.writer.has_failed() || !self.inner.room.has_space()
+        self.inner.writer.has_failed() || !self.inner.disk_space.has_space()
     }
 
     /// Returns the free space and the total size of the journal's disk, in bytes.
@@ -308,7 +308,7 @@ impl fmt::Debug for Journal {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.writer.stop();
-        if let Some(syncing) = self.syncing.take()
+        if let Some(syncing) = self.sync_thread.take()
             && syncing.join().is_err()
         {
             tracing::error!("the thread that syncs the usage journal panicked");
@@ -402,9 +402,9 @@ fn unfinished_outcome(status: Status, intent: &Intent, latency_us: u64) -> Settl
         streamed: false,
         latency_us,
         wait_us: 0,
-        findings: None,
-        id_at_provider: None,
-        billed: None,
+        guardrail_matches: None,
+        provider_request_id: None,
+        billing_details: None,
     }
 }
 

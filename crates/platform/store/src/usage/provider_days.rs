@@ -16,7 +16,7 @@ pub struct ProviderDay {
     /// Whether the attempts included items without a price.
     pub is_unpriced: bool,
     /// Whether the responses were interrupted or did not report their usage.
-    pub is_broken: bool,
+    pub is_incomplete: bool,
     /// The number of attempts.
     pub calls: u64,
     /// The number of charged tokens.
@@ -49,7 +49,7 @@ pub async fn provider_day(database: &Database, [from, to]: [u64; 2]) -> Result<V
             provider: row.text("provider")?,
             class: row.text("class")?,
             is_unpriced: flaw == "unpriced",
-            is_broken: flaw == "broken",
+            is_incomplete: flaw == "broken",
             calls: row.unsigned("calls")?,
             tokens: row.unsigned("charged_tokens")?,
             cost_nano_usd: row.signed("cost_nano_usd")? + row.signed("carried")?,

@@ -58,18 +58,18 @@ pub struct CallId {
     /// The ID of the client's request.
     pub request: RequestId,
     /// The zero-based number of the attempt.
-    pub call: u8,
+    pub attempt: u8,
 }
 
 impl From<RequestId> for CallId {
     fn from(request: RequestId) -> Self {
-        Self { request, call: 0 }
+        Self { request, attempt: 0 }
     }
 }
 
 impl fmt::Display for CallId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.call {
+        match self.attempt {
             0 => write!(f, "{}", self.request),
             call => write!(f, "{}.{call}", self.request),
         }
@@ -186,11 +186,11 @@ pub struct SettledAttempt {
     /// The time that the request waited for admission.
     pub wait_us: u64,
     /// The guardrail matches in the request and the response, as types and counts, e.g. `email=redact:2`.
-    pub findings: Option<Arc<str>>,
+    pub guardrail_matches: Option<Arc<str>>,
     /// The provider's ID for the request, with which the provider can look it up. Only set once the cluster uses the
     /// third release.
-    pub id_at_provider: Option<Arc<str>>,
+    pub provider_request_id: Option<Arc<str>>,
     /// The billing details other than token counts, or `None` if the cost is an estimate. Only set once the cluster
     /// uses the third release.
-    pub billed: Option<super::BillingDetails>,
+    pub billing_details: Option<super::BillingDetails>,
 }

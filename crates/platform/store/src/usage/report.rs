@@ -57,7 +57,7 @@ impl ReportFilter {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportRow {
     /// The ID, name, day or month for each dimension. A value is empty for attempts that have none.
-    pub of: Vec<String>,
+    pub group: Vec<String>,
     /// The display name for each dimension that is a key, user or team.
     pub names: Vec<Option<String>>,
     /// The usage totals, in which `of` and `name` are empty.
@@ -129,7 +129,7 @@ async fn report(
     for (query, only_unsent) in queries {
         let found = database.fetch_all(query).await?;
         if rows.len().max(found.len()) > REPORT_ROWS_MAX {
-            return Err(SummaryError::TooLong);
+            return Err(SummaryError::TooManyRows);
         }
         for row in &found {
             let mut row = read(row, layout)?;
@@ -137,21 +137,22 @@ async fn report(
                 let Some(sum) = row.sum.unsent() else { continue };
                 row = ReportRow { sum, quantities: Quantities::default(), ..row };
             }
-            let ReportRow { of, names, sum, quantities } = row;
-            let total = rows.entry(of.clone()).or_insert_with(|| ReportRow { of, names, ..ReportRow::default() });
+            let ReportRow { group: of, names, sum, quantities } = row;
+            let total =
+                rows.entry(of.clone()).or_insert_with(|| ReportRow { group: of, names, ..ReportRow::default() });
             total.sum.add(&sum);
             total.quantities.add(&quantities);
         }
     }
     for quarter in partial {
         if !has_rows(database, quarter).await? {
-            return Err(SummaryError::OnlySum);
+            return Err(SummaryError::RecordsDeleted);
         }
     }
     let mut rows: Vec<ReportRow> = rows.into_values().collect();
     let is_time: Vec<bool> = by.iter().map(|by| matches!(by, GroupBy::Day | GroupBy::Month)).collect();
     rows.sort_by_cached_key(|row| {
-        let times = row.of.iter().zip(&is_time).filter(|(_, is_time)| **is_time).map(|(time, _)| time.clone());
+        let times = row.group.iter().zip(&is_time).filter(|(_, is_time)| **is_time).map(|(time, _)| time.clone());
         (times.collect::<Vec<_>>(), Reverse((row.sum.cost_nano_usd, row.sum.charged_tokens, row.sum.calls)))
     });
     rows.truncate(filter.top.unwrap_or(usize::MAX));
@@ -265,7 +266,7 @@ fn read(row: &Row, layout: Layout<'_>) -> Result<ReportRow, sqlx::Error> {
     for (index, by) in layout.by.iter().enumerate() {
         let column = format!("w{index}");
         let name = format!("n{index}");
-        read.of.push(match by {
+        read.group.push(match by {
             GroupBy::Key | GroupBy::User | GroupBy::Team | GroupBy::Session => {
                 row.optional_bytes::<16>(&column)?.map(hex::encode).unwrap_or_default()
             }

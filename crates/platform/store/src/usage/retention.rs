@@ -8,7 +8,7 @@ use std::time::Duration;
 const DAY_US: u64 = 86_400_000_000;
 const QUARTERS_PER_DAY: u64 = 96;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
-const REMOVED_MAX: u64 = 5_000;
+const DELETE_BATCH_SIZE: u64 = 5_000;
 /// The maximum time for which a quota window can be open, which is two months.
 const OPEN_DAYS: u64 = 62;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -19,9 +19,9 @@ const RUNS_PER_FULL_SCAN: u64 = 24;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionDays {
     /// The retention period of usage records.
-    pub rows: u64,
+    pub records: u64,
     /// The retention period of usage totals.
-    pub sums: u64,
+    pub totals: u64,
 }
 
 /// Starts the job that deletes old usage records and totals. Every node may run it.
@@ -35,8 +35,8 @@ pub fn start_retention(jobs: &Jobs, database: Database, days: RetentionDays) {
         Box::pin(async move {
             let now = base::clock::wall_us();
             let records = retention.remove_records(now).await;
-            if retention.days.sums > 0 {
-                remove_sums(&retention.database, now.saturating_sub(retention.days.sums * DAY_US)).await?;
+            if retention.days.totals > 0 {
+                remove_totals(&retention.database, now.saturating_sub(retention.days.totals * DAY_US)).await?;
             }
             Ok(records?)
         })
@@ -55,7 +55,7 @@ struct Retention {
 impl Retention {
     /// Deletes old usage records and guardrail counts.
     async fn remove_records(&mut self, now: u64) -> Result<(), sqlx::Error> {
-        let days = self.days.rows;
+        let days = self.days.records;
         if days == 0 {
             return Ok(());
         }
@@ -87,11 +87,11 @@ pub(super) async fn remove(database: &Database, checked_wall_us: u64, wall_us: u
     let closed_windows = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
                     WHERE started_at < $1 LIMIT $2)")
     .bind(wall_us.min(open))
-    .bind(REMOVED_MAX);
+    .bind(DELETE_BATCH_SIZE);
     let uncounted = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
                          WHERE started_at < $1 AND started_at >= $3 AND counted = 0 LIMIT $2)")
     .bind(wall_us)
-    .bind(REMOVED_MAX)
+    .bind(DELETE_BATCH_SIZE)
     .bind(checked_wall_us.max(open));
     let mut removed = 0;
     for delete in [closed_windows, uncounted] {
@@ -101,7 +101,7 @@ pub(super) async fn remove(database: &Database, checked_wall_us: u64, wall_us: u
 }
 
 /// Deletes the totals of UTC days that ended before `wall_us`, and the groups that have had no attempts since.
-pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
+pub(super) async fn remove_totals(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let day = wall_us / DAY_US;
     let quarter = day * QUARTERS_PER_DAY;
     for (text, before) in [
@@ -121,7 +121,7 @@ pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(),
             day,
         ),
     ] {
-        delete_in_batches(database, sql(text).bind(before).bind(REMOVED_MAX)).await?;
+        delete_in_batches(database, sql(text).bind(before).bind(DELETE_BATCH_SIZE)).await?;
     }
     database.run(sql("DELETE FROM usage_groups WHERE last_day < $1").bind(day)).await.map(drop)
 }
@@ -133,7 +133,7 @@ async fn delete_in_batches(database: &Database, delete: Query) -> Result<u64, sq
     loop {
         let now = database.run(delete.clone()).await?;
         removed += now;
-        if now < REMOVED_MAX {
+        if now < DELETE_BATCH_SIZE {
             return Ok(removed);
         }
     }

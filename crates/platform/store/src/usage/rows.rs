@@ -116,11 +116,11 @@ fn insert_query(rows: &[(Intent, SettledAttempt)], is_summed: bool) -> Query {
             .bind(intent.counted.quotas)
             .bind(intent.session)
             .bind(settled.incomplete.map(IncompleteReason::as_str))
-            .bind(settled.findings.as_deref())
+            .bind(settled.guardrail_matches.as_deref())
             .bind(intent.counted.windows.quarter)
             .bind(intent.tag.as_deref())
-            .bind(settled.id_at_provider.as_deref())
-            .bind(settled.billed.as_ref().map(super::BillingDetails::encode).as_deref())
+            .bind(settled.provider_request_id.as_deref())
+            .bind(settled.billing_details.as_ref().map(super::BillingDetails::encode).as_deref())
     })
 }
 

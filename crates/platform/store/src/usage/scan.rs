@@ -62,7 +62,7 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
     let mut same_boot = false;
     loop {
         let offset = reader.offset();
-        if is_last && !matches!(reader.peek(length)?, Frame::Whole { .. } | Frame::Newer(_)) && offset < length
+        if is_last && !matches!(reader.peek(length)?, Frame::Complete { .. } | Frame::Newer(_)) && offset < length
             || (is_last && length == 0)
         {
             check_torn(&reader, length, same_boot)?;
@@ -106,11 +106,11 @@ fn check_torn(reader: &Reader, length: u64, same_boot: bool) -> Result<(), Journ
     let offset = reader.offset();
     let bytes = fs::read(reader.path()).map_err(|source| JournalError::io(reader.path(), source))?;
     let rest = &bytes[usize::try_from(offset.min(length)).unwrap_or(0)..];
-    if same_boot && codec::decode(rest) != Frame::Short {
+    if same_boot && codec::decode(rest) != Frame::Incomplete {
         return Err(JournalError::corrupt(reader.path(), offset, "a record in the middle of the file is corrupt"));
     }
     for start in 1..rest.len() {
-        if let Frame::Whole { synced, .. } = codec::decode(&rest[start..])
+        if let Frame::Complete { synced, .. } = codec::decode(&rest[start..])
             && (same_boot || synced > offset)
         {
             return Err(JournalError::corrupt(reader.path(), offset, "a corrupt record is followed by valid records"));

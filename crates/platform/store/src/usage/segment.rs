@@ -126,13 +126,13 @@ impl Reader {
             return Ok(None);
         }
         match self.peek(limit)? {
-            Frame::Whole { record, bytes, synced } => {
+            Frame::Complete { record, bytes, synced } => {
                 self.start += bytes;
                 self.offset += bytes as u64;
                 Ok(Some((record, synced)))
             }
-            Frame::Short => Err(JournalError::corrupt(&self.path, self.offset, "the record is truncated")),
-            Frame::Bad(problem) => Err(JournalError::corrupt(&self.path, self.offset, problem)),
+            Frame::Incomplete => Err(JournalError::corrupt(&self.path, self.offset, "the record is truncated")),
+            Frame::Invalid(problem) => Err(JournalError::corrupt(&self.path, self.offset, problem)),
             Frame::Newer(version) => Err(JournalError::unsupported_version(&self.path, self.offset, version)),
         }
     }
@@ -140,7 +140,7 @@ impl Reader {
     /// Decodes the next frame without consuming it, refilling the buffer if necessary.
     pub(super) fn peek(&mut self, limit: u64) -> Result<Frame, JournalError> {
         match codec::decode(&self.buffer[self.start..]) {
-            Frame::Short => {
+            Frame::Incomplete => {
                 self.fill(limit)?;
                 Ok(codec::decode(&self.buffer))
             }

@@ -41,7 +41,7 @@ impl JournalId {
 /// The position up to which the database contains a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ShipPosition {
-    pub(super) at: Position,
+    pub(super) position: Position,
     /// The wall-clock time at which the position was written.
     pub(super) wall_us: u64,
 }
@@ -62,7 +62,7 @@ pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Opti
     let query = sql("SELECT segment, position, at FROM usage_shipped WHERE journal = $1").bind(journal.id);
     let read = |row: Row| {
         let at = Position { segment: row.unsigned("segment")?, offset: row.unsigned("position")? };
-        Ok(ShipPosition { at, wall_us: row.unsigned("at")? })
+        Ok(ShipPosition { position: at, wall_us: row.unsigned("at")? })
     };
     database.fetch_optional(query).await?.map(read).transpose()
 }

@@ -38,7 +38,7 @@ pub enum ShipError {
     /// The position in the database changed unexpectedly, because the database was replaced. The next attempt resumes
     /// from the new position.
     #[error("the database was rolled back to an earlier state")]
-    WentBack,
+    PositionChanged,
 }
 
 /// The job that ships a journal's records to the database. Each journal has one shipper, which starts after the open
@@ -47,16 +47,16 @@ pub struct Shipper {
     journal: Journal,
     database: Database,
     /// The position before which every record is either in the database or lost.
-    at: Position,
+    position: Position,
     /// The last known position in the database, or `None` if the database has no position for this journal.
     in_database: Option<Position>,
     /// The time at which the position in the database was last checked. It is `None` after a failure.
-    looked_us: Option<u64>,
+    checked_us: Option<u64>,
     /// A reader at `position`, or `None` if a reader must be opened first.
     reader: Option<Reader>,
     batch: Vec<(Intent, SettledAttempt)>,
     decisions: Packer,
-    loose: UnmergedSlots,
+    unmerged: UnmergedSlots,
     tags: TagLimit,
 }
 
@@ -71,13 +71,13 @@ impl Shipper {
         Self {
             journal,
             database,
-            at,
+            position: at,
             in_database: None,
-            looked_us: None,
+            checked_us: None,
             reader: None,
             batch,
             decisions,
-            loose: unmerged,
+            unmerged,
             tags,
         }
     }
@@ -99,15 +99,15 @@ impl Shipper {
     /// See [`ShipError`]. It is always safe to retry.
     pub async fn ship(&mut self) -> Result<usize, ShipError> {
         let now = boot_us();
-        if self.looked_us.is_none_or(|checked| now.saturating_sub(checked) > CHECK_INTERVAL_US) {
+        if self.checked_us.is_none_or(|checked| now.saturating_sub(checked) > CHECK_INTERVAL_US) {
             self.sync_position().await?;
-            self.looked_us = Some(now);
+            self.checked_us = Some(now);
         }
         let shipped = self.ship_pending().await;
         if shipped.is_err() {
-            self.looked_us = None;
+            self.checked_us = None;
         } else {
-            self.loose.merge(&self.database, self.journal.id().node, now).await;
+            self.unmerged.merge(&self.database, self.journal.id().node, now).await;
         }
         shipped
     }
@@ -115,20 +115,20 @@ impl Shipper {
     /// Reads the position from the database and rewinds to it if necessary.
     async fn sync_position(&mut self) -> Result<(), ShipError> {
         let shipped = ship_position::load(&self.database, self.journal.id()).await?;
-        let stored_position = shipped.map(|shipped| shipped.at);
-        let is_first = self.looked_us.is_none() && self.in_database.is_none();
+        let stored_position = shipped.map(|shipped| shipped.position);
+        let is_first = self.checked_us.is_none() && self.in_database.is_none();
         let end = self.journal.writer().end();
         if stored_position != self.in_database || is_first {
             let at = stored_position.unwrap_or_default();
-            if at < self.at && self.in_database.is_some() {
+            if at < self.position && self.in_database.is_some() {
                 tracing::warn!("the database was rolled back to an earlier state; resending usage records");
             }
             // If the journal itself was replaced by an older copy, the database can be ahead of its end.
-            (self.at, self.in_database, self.reader) = (at.min(end), stored_position, None);
+            (self.position, self.in_database, self.reader) = (at.min(end), stored_position, None);
         }
         let dir = self.journal.writer().dir().to_owned();
         let first = blocking::run(move || segment::list(&dir)).await?.first().copied().unwrap_or_default();
-        if first > self.at.segment.max(1) {
+        if first > self.position.segment.max(1) {
             self.skip(first, shipped.map_or(0, |shipped| shipped.wall_us)).await?;
         }
         Ok(())
@@ -146,10 +146,10 @@ impl Shipper {
         let mut tx = self.database.begin().await?;
         ship_position::record_gap(&mut tx, self.journal.id(), from_wall_us, to_wall_us).await?;
         if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, at).await? {
-            return Err(ShipError::WentBack);
+            return Err(ShipError::PositionChanged);
         }
         tx.commit().await?;
-        (self.at, self.in_database, self.reader) = (at, Some(at), None);
+        (self.position, self.in_database, self.reader) = (at, Some(at), None);
         Ok(())
     }
 
@@ -166,10 +166,10 @@ impl Shipper {
     }
 
     async fn ship_pending(&mut self) -> Result<usize, ShipError> {
-        let from = self.at;
+        let from = self.position;
         let end = self.journal.writer().end();
         let mut shipped = 0;
-        while self.at < end {
+        while self.position < end {
             // The reader is moved out of `self`, so that reading restarts from `position` after a failure or
             // cancellation.
             let (next, reader) = blocking::in_place(|| self.read(end))?;
@@ -180,18 +180,18 @@ impl Shipper {
                 };
                 let added = decisions::add_decisions(&mut tx, self.journal.id().node, &self.decisions).await?;
                 if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
-                    return Err(ShipError::WentBack);
+                    return Err(ShipError::PositionChanged);
                 }
                 tx.commit().await?;
-                self.loose.record(added, boot_us());
+                self.unmerged.record(added, boot_us());
                 self.in_database = Some(next);
                 #[cfg(feature = "sabotage")]
                 self.inject_duplicates().await?;
             }
             shipped += self.batch.len();
-            (self.at, self.reader) = (next, reader);
+            (self.position, self.reader) = (next, reader);
         }
-        if self.at != from {
+        if self.position != from {
             blocking::in_place(|| self.acknowledge());
         }
         Ok(shipped)
@@ -205,7 +205,7 @@ impl Shipper {
             Some(reader) => reader,
             None => self.open()?,
         };
-        let limit = if self.at.segment == end.segment { end.offset } else { reader.length()? };
+        let limit = if self.position.segment == end.segment { end.offset } else { reader.length()? };
         while self.batch.len().max(self.decisions.count()) < BATCH_MAX {
             match reader.next(limit)? {
                 Some((Record::Settled(mut intent, settled), _)) => {
@@ -214,21 +214,21 @@ impl Shipper {
                 }
                 Some((Record::Decision(decision), _)) => self.decisions.add(decision),
                 Some(_) => {}
-                None if self.at.segment == end.segment => break,
-                None => return Ok((Position { segment: self.at.segment + 1, offset: 0 }, None)),
+                None if self.position.segment == end.segment => break,
+                None => return Ok((Position { segment: self.position.segment + 1, offset: 0 }, None)),
             }
         }
-        Ok((Position { offset: reader.offset(), ..self.at }, Some(reader)))
+        Ok((Position { offset: reader.offset(), ..self.position }, Some(reader)))
     }
 
     /// Opens the segment at the current position, or the next segment that exists.
     fn open(&mut self) -> Result<Reader, JournalError> {
         let dir = self.journal.writer().dir();
-        let next_segment = segment::list(dir)?.into_iter().find(|&segment| segment >= self.at.segment);
-        if let Some(segment) = next_segment.filter(|&segment| segment > self.at.segment) {
-            self.at = Position { segment, offset: 0 };
+        let next_segment = segment::list(dir)?.into_iter().find(|&segment| segment >= self.position.segment);
+        if let Some(segment) = next_segment.filter(|&segment| segment > self.position.segment) {
+            self.position = Position { segment, offset: 0 };
         }
-        Reader::open(dir, self.at)
+        Reader::open(dir, self.position)
     }
 
     /// Injects duplicate records, as a projection that does not deduplicate by ID would.
@@ -238,7 +238,7 @@ impl Shipper {
             return Ok(());
         }
         let duplicate = |(intent, settled): &(Intent, SettledAttempt)| {
-            let call = super::record::CallId { call: intent.call.call + 100, ..intent.call };
+            let call = super::record::CallId { attempt: intent.call.attempt + 100, ..intent.call };
             (Intent { call, ..intent.clone() }, settled.clone())
         };
         let mut duplicate: Vec<_> = self.batch.iter().map(duplicate).collect();
@@ -248,10 +248,10 @@ impl Shipper {
 
     fn acknowledge(&self) {
         let writer = self.journal.writer();
-        if let Err(error) = position::save(writer.dir(), self.at) {
+        if let Err(error) = position::save(writer.dir(), self.position) {
             tracing::warn!(%error, "failed to save the usage journal position");
         }
-        if let Err(error) = writer.trim(self.at) {
+        if let Err(error) = writer.trim(self.position) {
             tracing::warn!(%error, "failed to delete a usage journal segment that is already in the database");
         }
     }

@@ -49,10 +49,10 @@ pub enum SummaryError {
         "Only 15-minute totals are kept for this period. Start and end the time range on a quarter hour, e.g. 10:00 \
          or 10:15."
     )]
-    OnlySum,
+    RecordsDeleted,
     /// The report would exceed the maximum number of rows.
     #[error("The report would have more than {max} rows. Choose a shorter time range or group by fewer fields.", max = super::report::REPORT_ROWS_MAX)]
-    TooLong,
+    TooManyRows,
 }
 
 /// A dimension by which usage is grouped.
@@ -267,7 +267,7 @@ pub async fn usage_sums(
     // Check this last. Records that still exist now also existed during the queries above.
     for quarter in partial {
         if !has_rows(database, quarter).await? {
-            return Err(SummaryError::OnlySum);
+            return Err(SummaryError::RecordsDeleted);
         }
     }
     let mut sums: Vec<_> = sums.into_values().collect();

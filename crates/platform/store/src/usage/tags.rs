@@ -22,7 +22,7 @@ const DAY_US: u64 = 86_400_000_000;
 #[derive(Debug, Default)]
 pub(super) struct TagLimit {
     day: u64,
-    all: usize,
+    count: usize,
     seen: HashMap<[u8; 16], HashSet<Arc<str>>>,
 }
 
@@ -38,12 +38,12 @@ impl TagLimit {
         if key_tags.contains(tag) {
             return;
         }
-        if key_tags.len() >= TAGS_PER_KEY_MAX || self.all >= TAGS_MAX {
+        if key_tags.len() >= TAGS_PER_KEY_MAX || self.count >= TAGS_MAX {
             *tag = OTHER.into();
             return;
         }
         key_tags.insert(tag.clone());
-        self.all += 1;
+        self.count += 1;
     }
 }
 

@@ -48,9 +48,9 @@ pub(crate) fn settled(charged_tokens: u64) -> SettledAttempt {
         streamed: false,
         latency_us: 3,
         wait_us: 4,
-        findings: None,
-        id_at_provider: None,
-        billed: None,
+        guardrail_matches: None,
+        provider_request_id: None,
+        billing_details: None,
     }
 }
 
@@ -100,7 +100,7 @@ fn request_ids_are_ordered_and_unique_and_attempts_are_numbered() {
     assert!(made.windows(2).all(|pair| pair[0] < pair[1]));
     let call = CallId::from(RequestId([0xab; 16]));
     assert_eq!(call.to_string(), format!("req_{}", "ab".repeat(16)));
-    assert_eq!(CallId { call: 2, ..call }.to_string(), format!("{call}.2"));
+    assert_eq!(CallId { attempt: 2, ..call }.to_string(), format!("{call}.2"));
 }
 
 /// Writes usage records in the same way as a node.

@@ -31,7 +31,7 @@ pub(super) struct Writer {
 
 struct State {
     file: Arc<File>,
-    at: Position,
+    position: Position,
     /// The length of the current segment that is known to be on disk.
     synced: u64,
     /// Whether there are writes that the sync thread has not picked up yet.
@@ -73,7 +73,8 @@ impl Writer {
             .map_err(|source| JournalError::io(&segment::path(dir, number), source))?;
         segments.insert(number, Segment { open: 0, last_boot_us: now, bytes: 0 });
         let at = Position { segment: number, offset: length };
-        let state = State { file, at, synced: length, dirty: false, stop: false, failed: false, buffer, segments };
+        let state =
+            State { file, position: at, synced: length, dirty: false, stop: false, failed: false, buffer, segments };
         let segment_bytes = options.segment_bytes;
         let keep_bytes = options.keep_bytes;
         let dir = dir.to_owned();
@@ -88,14 +89,14 @@ impl Writer {
 
     /// Returns the position after the last record.
     pub(super) fn end(&self) -> Position {
-        self.state.lock().at
+        self.state.lock().position
     }
 
     /// Writes an intent and returns the number of its segment.
     pub(super) fn start_call(&self, write: RecordRef<'_>) -> io::Result<u64> {
         let mut state = self.state.lock();
         self.append(&mut state, write, None)?;
-        let segment = state.at.segment;
+        let segment = state.position.segment;
         state.count(segment, 1);
         Ok(segment)
     }
@@ -124,17 +125,17 @@ impl Writer {
             }
         };
         encode(state);
-        if state.at.offset + state.buffer.len() as u64 > self.segment_bytes {
+        if state.position.offset + state.buffer.len() as u64 > self.segment_bytes {
             self.rotate(state)?;
             encode(state);
         }
         if let Err(error) = (&*state.file).write_all(&state.buffer) {
             // Part of the record may have been written. Nothing may follow it, so truncate the file or fail
             // permanently.
-            state.failed = state.file.set_len(state.at.offset).is_err();
+            state.failed = state.file.set_len(state.position.offset).is_err();
             return Err(error);
         }
-        state.at.offset += state.buffer.len() as u64;
+        state.position.offset += state.buffer.len() as u64;
         if !state.dirty {
             state.dirty = true;
             self.wake.notify_one();
@@ -145,14 +146,14 @@ impl Writer {
     /// Syncs the current segment and then starts the next, so that only the last segment can be torn.
     fn rotate(&self, state: &mut State) -> io::Result<()> {
         state.file.sync_data().inspect_err(|_| state.failed = true)?;
-        let number = state.at.segment + 1;
+        let number = state.position.segment + 1;
         let (file, length) = create_segment(&self.dir, number, &self.boot_id, &mut state.buffer)?;
         let now = boot_us();
-        if let Some(full) = state.segments.get_mut(&state.at.segment) {
-            (full.last_boot_us, full.bytes) = (now, state.at.offset);
+        if let Some(full) = state.segments.get_mut(&state.position.segment) {
+            (full.last_boot_us, full.bytes) = (now, state.position.offset);
         }
         state.segments.insert(number, Segment { open: 0, last_boot_us: now, bytes: 0 });
-        (state.file, state.at, state.synced) = (file, Position { segment: number, offset: length }, length);
+        (state.file, state.position, state.synced) = (file, Position { segment: number, offset: length }, length);
         Ok(())
     }
 
@@ -163,14 +164,14 @@ impl Writer {
             self.wake.wait_while(&mut state, |state| !state.dirty && !state.stop);
             self.wake.wait_while_for(&mut state, |state| !state.stop, interval);
             let file = Arc::clone(&state.file);
-            let upto = state.at;
+            let upto = state.position;
             let stop = state.stop;
             state.dirty = false;
             drop(state);
             let synced = file.sync_data();
             let mut state = self.state.lock();
             match synced {
-                Ok(()) if state.at.segment == upto.segment => state.synced = upto.offset,
+                Ok(()) if state.position.segment == upto.segment => state.synced = upto.offset,
                 Ok(()) => {}
                 Err(error) => {
                     tracing::error!(%error, "failed to sync the usage journal; new requests will be rejected");
@@ -202,7 +203,11 @@ impl Writer {
         while let Some((&number, &first)) = state.segments.first_key_value() {
             let old = now.saturating_sub(first.last_boot_us) > RETENTION_US;
             let open = state.segments.values().take(2).any(|segment| segment.open > 0);
-            if number >= shipped.segment.min(state.at.segment) || open || !old || kept - first.bytes < self.keep_bytes {
+            if number >= shipped.segment.min(state.position.segment)
+                || open
+                || !old
+                || kept - first.bytes < self.keep_bytes
+            {
                 break;
             }
             kept -= first.bytes;

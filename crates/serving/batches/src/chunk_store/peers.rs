@@ -193,7 +193,7 @@ impl ChunkStore {
             }
             IncomingCall::List(call) => call.response_body(self.disk.listing().await?),
             IncomingCall::Look(call) => {
-                self.news.notify_one();
+                self.batch_created.notify_one();
                 call.response_body(())
             }
             IncomingCall::Present(call) => call.response_body(()),

@@ -138,7 +138,7 @@ impl<'a> BatchApiClient<'a> {
             let data =
                 frame.map_err(|_| "the download of the results was interrupted")?.into_data().unwrap_or_default();
             for part in data.split_inclusive(|byte| *byte == b'\n') {
-                if line.len() <= self.client.answer_bytes_max {
+                if line.len() <= self.client.response_bytes_max {
                     line.extend_from_slice(part);
                 }
                 if part.ends_with(b"\n") {

@@ -54,7 +54,7 @@ impl Admission {
     /// Returns the same errors as [`Self::resolve_session`]. Also returns [`Rejection::SessionEnded`] if the API key
     /// cannot start another session today.
     pub async fn batch_session(&self, caller: &Caller, batch: &Batch) -> Result<Option<Session>, Rejection> {
-        let terms = &batch.terms;
+        let terms = &batch.params;
         let name = batch.name();
         let named = RequestedSession {
             name: Some(name.as_str().into()),
@@ -69,7 +69,7 @@ impl Admission {
             let reason = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
                 again tomorrow, or ask an administrator to raise `sessions_per_day`."
                 .to_owned();
-            return Err(Rejection::SessionEnded { name: name.into(), why: reason });
+            return Err(Rejection::SessionEnded { name: name.into(), reason });
         }
         Ok(session)
     }
@@ -99,11 +99,15 @@ impl Admission {
     pub fn budget_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
         let available_budget = |limits: &TenantLimits, kind: QuotaKind, limit: u64| {
             let headroom = self.quota_headroom(limits, kind)?;
-            let resets_in =
-                match self.quota_rejection(limits.scope, kind, headroom.renewed, Shortfall { left: 0, needed: 0 }) {
-                    Rejection::Tenant { retry_after, .. } => Some(retry_after),
-                    _ => None,
-                };
+            let resets_in = match self.quota_rejection(
+                limits.scope,
+                kind,
+                headroom.resets_at,
+                Shortfall { remaining: 0, needed: 0 },
+            ) {
+                Rejection::Tenant { retry_after, .. } => Some(retry_after),
+                _ => None,
+            };
             let windows = resets_in.map_or(0, |resets_in| count_resets(kind.window(), resets_in, time));
             Some((limits.scope, headroom.unused.saturating_add(limit.saturating_mul(windows))))
         };

@@ -30,12 +30,12 @@ impl Admission {
         match *rejection {
             Rejection::QueueFull { dimension, .. }
             | Rejection::QueueTimeout { dimension, .. }
-            | Rejection::NeverFits { dimension, of: LimitOwner::Model, .. } => {
+            | Rejection::NeverFits { dimension, owner: LimitOwner::Model, .. } => {
                 Some((self.binding_pool_limit(pools, Some(dimension))?, RejectionDetails::default()))
             }
             Rejection::Tenant { scope, dimension, .. }
-            | Rejection::Held { scope, dimension, .. }
-            | Rejection::NeverFits { dimension, of: LimitOwner::Caller(scope), .. } => {
+            | Rejection::QuotaReserved { scope, dimension, .. }
+            | Rejection::NeverFits { dimension, owner: LimitOwner::Caller(scope), .. } => {
                 self.binding_tenant_limit(scope, dimension, tenants)
             }
             Rejection::NeverFits { .. }
@@ -67,7 +67,7 @@ impl Admission {
         };
         let quota = view.iter().flat_map(|view| &view.quotas).find(|quota| Dimension::Quota(quota.kind) == dimension);
         let (used, reserved) = quota.map_or((0, 0), |quota| (quota.used, quota.pending));
-        Some((reached, RejectionDetails { used, held: reserved, ..RejectionDetails::default() }))
+        Some((reached, RejectionDetails { used, reserved, ..RejectionDetails::default() }))
     }
 }
 

@@ -68,7 +68,10 @@ impl Admission {
             if !target_first && targets.try_next() {
                 continue;
             }
-            if matches!(rejection, Rejection::Tenant { .. } | Rejection::Held { .. } | Rejection::NeverFits { .. }) {
+            if matches!(
+                rejection,
+                Rejection::Tenant { .. } | Rejection::QuotaReserved { .. } | Rejection::NeverFits { .. }
+            ) {
                 return Err(rejection);
             }
             target_first = !target_first;

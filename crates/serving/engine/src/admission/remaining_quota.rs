@@ -18,9 +18,13 @@ impl Admission {
         let dimension = Dimension::Quota(kind);
         let mut rejection = match &self.shared {
             Some(shared) => shared.rejection(scope, dimension, renewed, Duration::ZERO),
-            None => {
-                Rejection::Tenant { scope, dimension, retry_after: Duration::from_secs(1), most: None, shortfall: None }
-            }
+            None => Rejection::Tenant {
+                scope,
+                dimension,
+                retry_after: Duration::from_secs(1),
+                limit: None,
+                shortfall: None,
+            },
         };
         if let Rejection::Tenant { shortfall, .. } = &mut rejection {
             *shortfall = Some(lacking);

@@ -24,10 +24,10 @@ impl ExpiredAdmission {
     pub(super) fn release(&self, holder: &mut LeaseHolder) {
         let mut next = self.0.lock().take();
         while let Some(mut admitted) = next {
-            if let Some((_, ticket)) = admitted.held.take() {
+            if let Some((_, ticket)) = admitted.ticket.take() {
                 holder.release(ticket);
             }
-            next = admitted.of_target.take().map(|target_permit| *target_permit);
+            next = admitted.target_permit.take().map(|target_permit| *target_permit);
         }
     }
 }

@@ -10,7 +10,7 @@ use store::usage::{Intent, Journal, JournalError, RecoveredCalls};
 /// The totals for the upstream requests of one reservation, which covers either a single request or a quota slice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ReservationTotals {
-    number: u64,
+    request_count: u64,
     tokens_reserved: u64,
     /// The total usage. A request with no recorded outcome counts as having used its full reservation.
     used: Spend,
@@ -19,14 +19,14 @@ struct ReservationTotals {
 impl ReservationTotals {
     /// Returns whether the reservation was for a single recorded request, in which case no request can be missing.
     fn is_complete(&self, charged: Spend) -> bool {
-        self.number == 1 && self.tokens_reserved == charged.tokens
+        self.request_count == 1 && self.tokens_reserved == charged.tokens
     }
 }
 
 /// The usage of earlier incarnations, as recorded in the journal.
 #[derive(Default)]
 pub(super) struct PastUsage {
-    calls: HashMap<(Incarnation, u64), ReservationTotals>,
+    reservations: HashMap<(Incarnation, u64), ReservationTotals>,
     /// The tokens that had been spent when the last request started, per lease and pool.
     spent: HashMap<(Incarnation, Epoch, Arc<str>), u64>,
 }
@@ -60,8 +60,8 @@ impl PastUsage {
     }
 
     fn add(&mut self, intent: &Intent, used: Spend) {
-        let calls = self.calls.entry((intent.incarnation, intent.reservation)).or_default();
-        calls.number += 1;
+        let calls = self.reservations.entry((intent.incarnation, intent.reservation)).or_default();
+        calls.request_count += 1;
         calls.tokens_reserved = calls.tokens_reserved.saturating_add(intent.tokens_reserved);
         calls.used.tokens = calls.used.tokens.saturating_add(used.tokens);
         calls.used.cost_nano_usd = calls.used.cost_nano_usd.saturating_add(used.cost_nano_usd);
@@ -72,7 +72,7 @@ impl PastUsage {
     /// Returns the full charge if the journal might be incomplete. That charge is final, because a later restart has no
     /// more information.
     pub(super) fn actual_spend(&self, incarnation: Incarnation, seq: u64, charged: Spend, is_whole: bool) -> Spend {
-        match self.calls.get(&(incarnation, seq)) {
+        match self.reservations.get(&(incarnation, seq)) {
             // For a quota slice, more requests might have been lost with the end of the journal.
             Some(calls) if is_whole || calls.is_complete(charged) => calls.used,
             None if is_whole => Spend::default(),
@@ -85,7 +85,7 @@ impl PastUsage {
         let mut tokens = BTreeMap::new();
         for loss in losses {
             let known = self.spent.get(&(loss.incarnation, loss.epoch, loss.pool.clone())).copied().unwrap_or_default();
-            let rest = loss.out.saturating_sub(known.saturating_sub(loss.spent));
+            let rest = loss.outstanding.saturating_sub(known.saturating_sub(loss.spent));
             if rest > 0 {
                 *tokens.entry((loss.incarnation, &*loss.pool)).or_default() += rest;
             }
@@ -135,14 +135,14 @@ mod tests {
             streamed: false,
             latency_us: 1,
             wait_us: 1,
-            findings: None,
-            id_at_provider: None,
-            billed: None,
+            guardrail_matches: None,
+            provider_request_id: None,
+            billing_details: None,
         }
     }
 
     fn loss(epoch: u64, spent: u64, out: u64) -> Loss {
-        Loss { incarnation: Incarnation(3), epoch: Epoch(epoch), pool: "pool".into(), spent, out }
+        Loss { incarnation: Incarnation(3), epoch: Epoch(epoch), pool: "pool".into(), spent, outstanding: out }
     }
 
     #[test]
@@ -179,15 +179,18 @@ mod tests {
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         let charged = [(Incarnation(3), 7, Spend::tokens(900)), (Incarnation(3), 8, Spend::tokens(100))];
         let past = PastUsage::read(&journal, &journal.recover(), &charged, &[]).unwrap();
-        let calls = ReservationTotals { number: 3, tokens_reserved: 300, used: Spend::tokens(30 + 40 + 100) };
-        assert_eq!((past.calls.get(&(Incarnation(3), 7)), past.calls.get(&(Incarnation(3), 8))), (Some(&calls), None));
+        let calls = ReservationTotals { request_count: 3, tokens_reserved: 300, used: Spend::tokens(30 + 40 + 100) };
+        assert_eq!(
+            (past.reservations.get(&(Incarnation(3), 7)), past.reservations.get(&(Incarnation(3), 8))),
+            (Some(&calls), None)
+        );
     }
 
     #[test]
     fn usage_lost_in_a_power_failure_is_also_charged_after_a_later_restart() {
         let options = |boot_id: &str| JournalOptions { boot_id: boot_id.into(), ..JournalOptions::default() };
         let dir = tempfile::tempdir().unwrap();
-        let is_whole = |boot| Journal::open(dir.path(), &options(boot)).unwrap().recover().is_whole;
+        let is_whole = |boot| Journal::open(dir.path(), &options(boot)).unwrap().recover().is_complete;
         is_whole("one");
         assert!(is_whole("one"));
         // A request right before the power loss leaves no record, and the next incarnation exits immediately.

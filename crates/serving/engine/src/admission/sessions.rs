@@ -28,7 +28,7 @@ pub struct Session {
 /// The state of the session that a request specifies.
 enum SessionLookup {
     /// The session has started. Contains its scope, followed by the scopes of its parent sessions.
-    Begun(Vec<Scope>),
+    Started(Vec<Scope>),
     /// The session has not started yet.
     New,
     /// A session with this name has ended.
@@ -64,18 +64,18 @@ impl Admission {
         let name = named.name.clone().unwrap_or_else(|| "shared".into());
         let ended_rejection = |name: &Arc<str>| Rejection::SessionEnded {
             name: name.clone(),
-            why: "has ended, and its name cannot be reused. Use a different session name.".to_owned(),
+            reason: "has ended, and its name cannot be reused. Use a different session name.".to_owned(),
         };
 
         let with_requested = |limits: TenantLimits| with_requested_limits(limits, named);
         let shared_limits = terms.limits(day_scope);
         let mut chain = match leader.with_state(|state| lookup_session(state, scope)) {
-            SessionLookup::Begun(chain) => chain,
+            SessionLookup::Started(chain) => chain,
             SessionLookup::Ended => return Err(ended_rejection(&name)),
             SessionLookup::New => {
                 let parents = match parent.map(|parent| leader.with_state(|state| lookup_session(state, parent))) {
                     None => Vec::new(),
-                    Some(SessionLookup::Begun(chain)) => chain,
+                    Some(SessionLookup::Started(chain)) => chain,
                     Some(SessionLookup::Ended) => return Err(ended_rejection(named.parent.as_ref().unwrap_or(&name))),
                     Some(SessionLookup::New) => {
                         let start = SessionStart {
@@ -160,7 +160,7 @@ fn with_requested_limits(limits: TenantLimits, session: &RequestedSession) -> Te
 fn lookup_session(state: &State, scope: Scope) -> SessionLookup {
     let chain = state.session_chain(scope);
     match chain.is_empty() {
-        false => SessionLookup::Begun(chain),
+        false => SessionLookup::Started(chain),
         true if state.has_session_ended(scope) => SessionLookup::Ended,
         true => SessionLookup::New,
     }
@@ -201,7 +201,7 @@ async fn start_session(
         Ok([.., Outcome::Done]) => Ok(Some(vec![scope])),
         Ok([.., Outcome::Refused { .. }]) => Err(Rejection::SessionEnded {
             name,
-            why: "was stopped or has exhausted its budget. Start a new session.".to_owned(),
+            reason: "was stopped or has exhausted its budget. Start a new session.".to_owned(),
         }),
         Ok(_) => Ok(None),
         // If the session started despite the error, the retry will find it.

@@ -15,14 +15,14 @@ use std::path::PathBuf;
 pub(super) struct Shares {
     dir: PathBuf,
     node: NodeId,
-    own: OwnShares,
+    stored: OwnShares,
     /// The version of the pools that has been fully applied.
-    done: Option<u64>,
+    applied_version: Option<u64>,
     /// Whether the node has started to use the shares on its disk.
-    is_in_force: bool,
+    is_active: bool,
     /// The time until which the node waits for the ledger before it uses the shares on disk. A fenced node no longer
     /// owns any shares, but only the ledger records that.
-    asks_until: BootTime,
+    ledger_wait_until: BootTime,
 }
 
 /// The ledger's view of a pool for this node.
@@ -41,34 +41,34 @@ impl Shares {
         let within = u64::try_from(LEADER_WAIT_TIMEOUT.as_micros()).unwrap_or(u64::MAX);
         let ledger_wait_until = BootTime(clock_now().0.saturating_add(within));
         Ok(Self {
-            own: OwnShares::load(&dir)?,
+            stored: OwnShares::load(&dir)?,
             dir,
             node,
-            done: None,
-            is_in_force: false,
-            asks_until: ledger_wait_until,
+            applied_version: None,
+            is_active: false,
+            ledger_wait_until,
         })
     }
 
     /// Applies the shares on disk to the lease holder.
     fn apply_stored(&self, shared: &SharedAdmission) {
         shared.with_state(|state| {
-            state.register_pools(self.own.pools_version, &self.own.pools);
+            state.register_pools(self.stored.pools_version, &self.stored.pools);
             let now = clock_now();
-            for pool in &self.own.pools {
+            for pool in &self.stored.pools {
                 state.holder.set_mode(pool.id, pool.mode);
-                state.holder.set_share(now, pool.id, pool.share, self.own.permits_from());
+                state.holder.set_share(now, pool.id, pool.share, self.stored.permits_from());
             }
         });
     }
 
     /// Updates the node's shares from the ledger. Uses the shares on disk while the ledger is unavailable.
     pub(super) async fn refresh(&mut self, shared: &SharedAdmission) {
-        let is_first_refresh = !self.is_in_force;
-        if is_first_refresh && !shared.is_up() && clock_now() < self.asks_until {
+        let is_first_refresh = !self.is_active;
+        if is_first_refresh && !shared.is_up() && clock_now() < self.ledger_wait_until {
             return;
         }
-        self.is_in_force = true;
+        self.is_active = true;
         self.apply_ledger_changes(shared).await;
         if is_first_refresh {
             self.apply_stored(shared);
@@ -78,17 +78,17 @@ impl Shares {
     /// Applies any new share changes from the ledger.
     async fn apply_ledger_changes(&mut self, shared: &SharedAdmission) {
         let Some(leader) = shared.leader() else { return };
-        let fresh = self.own.pools_version > 0 || shared.is_up();
+        let fresh = self.stored.pools_version > 0 || shared.is_up();
         let (version, from_ledger) = leader.with_state(|state| {
             let version = state.pools_version();
-            let is_new = fresh && version >= self.own.pools_version && self.done != Some(version);
+            let is_new = fresh && version >= self.stored.pools_version && self.applied_version != Some(version);
             (version, if is_new { ledger_pools(state, self.node) } else { Vec::new() })
         });
         if from_ledger.is_empty() {
             return;
         }
         let (pools, all_fit) = self.pools_to_store(shared, &from_ledger);
-        if pools != self.own.pools && !self.write(shared, version, pools).await {
+        if pools != self.stored.pools && !self.write(shared, version, pools).await {
             return;
         }
         let owned = self.owned_shares();
@@ -97,7 +97,7 @@ impl Shares {
             .filter(|from_ledger| owned.get(&from_ledger.pool.id).copied().flatten() == from_ledger.pool.share);
         let kept = kept.filter_map(|from_ledger| Some((from_ledger.pool.id, from_ledger.version?))).collect();
         shared.with_state(|state| state.holder.set_persisted_shares(kept));
-        self.done = all_fit.then_some(version);
+        self.applied_version = all_fit.then_some(version);
     }
 
     /// Returns the pools to write to disk, and whether they include all of the ledger's changes. A share with fewer
@@ -120,12 +120,12 @@ impl Shares {
 
     /// Returns each pool on disk with the node's share, if it has one.
     fn owned_shares(&self) -> BTreeMap<PoolId, Option<PoolLimits>> {
-        self.own.pools.iter().map(|pool| (pool.id, pool.share)).collect()
+        self.stored.pools.iter().map(|pool| (pool.id, pool.share)).collect()
     }
 
     async fn write(&mut self, shared: &SharedAdmission, pools_version: u64, pools: Vec<OwnPool>) -> bool {
         let before = self.owned_shares();
-        let next = self.own.with_pools(pools_version, pools);
+        let next = self.stored.with_pools(pools_version, pools);
         let dir = self.dir.clone();
         let written = next.clone();
         let saved = tokio::task::spawn_blocking(move || written.save(&dir)).await;
@@ -133,12 +133,12 @@ impl Shares {
             tracing::error!(%error, "failed to save this node's share of the model limits; the previous values stay in effect");
             return false;
         }
-        self.own = next;
+        self.stored = next;
         shared.with_state(|state| {
             let now = self.owned_shares();
             for &id in before.keys().filter(|id| !now.contains_key(id)) {
                 state.holder.set_mode(id, DegradedMode::FailClosed);
-                state.holder.set_share(clock_now(), id, None, self.own.permits_from());
+                state.holder.set_share(clock_now(), id, None, self.stored.permits_from());
             }
         });
         self.apply_stored(shared);

@@ -31,7 +31,7 @@ pub struct Options {
     /// The ID of this node.
     pub node: NodeId,
     /// The sequence number of this start of the node ([`raft::starts::next`]).
-    pub life: u64,
+    pub start_number: u64,
     /// Whether limits are enforced. If `false`, every request is admitted.
     pub enabled: bool,
     /// The leader's scheduling policy.
@@ -63,7 +63,7 @@ impl Options {
         let aging_quantum_ms = if scheduling.priority_enabled { scheduling.aging_quantum_ms } else { 0 };
         Self {
             node: NodeId::default(),
-            life: 0,
+            start_number: 0,
             enabled: scheduling.enabled,
             policy: policy::Config {
                 discipline,
@@ -219,7 +219,7 @@ async fn join_ledger(
 }
 
 async fn announce(leader: &Leader, options: &Options) -> Result<Incarnation, StartError> {
-    let up = Op::NodeUp { node: options.node, boot_id: clock::boot_id().into(), life: options.life };
+    let up = Op::NodeUp { node: options.node, boot_id: clock::boot_id().into(), life: options.start_number };
     match propose(leader, vec![up]).await?.first() {
         Some(Outcome::Up(incarnation)) => Ok(*incarnation),
         _ => Err(StartError::Ledger("a newer process has already started with this node's ID".to_owned())),
@@ -244,7 +244,7 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     let past = PastUsage::read(journal, &recovered, &charged, &losses)
         .map_err(|error| StartError::Journal(error.to_string()))?;
     for (incarnation, seq, charged) in charged {
-        let used = past.actual_spend(incarnation, seq, charged, recovered.is_whole);
+        let used = past.actual_spend(incarnation, seq, charged, recovered.is_complete);
         corrections.push(Op::Correct { node: options.node, incarnation, seq, used });
     }
     for ops in corrections.chunks(500) {
@@ -253,14 +253,14 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     for left in &recovered.open {
         journal.write_off(&left.intent).map_err(failed)?;
     }
-    if recovered.last_life != PreviousRun::SameBoot {
+    if recovered.previous_run != PreviousRun::SameBoot {
         for ((incarnation, pool), tokens) in past.unaccounted_tokens(&losses) {
             tracing::warn!(
                 pool,
                 tokens,
                 "charged reserved tokens in full because the usage journal does not show how many were used"
             );
-            journal.write_off_rest(incarnation, pool, tokens).map_err(failed)?;
+            journal.write_off_remainder(incarnation, pool, tokens).map_err(failed)?;
         }
     }
     Ok(())
@@ -275,7 +275,7 @@ async fn enable_supported_features(leader: &Leader) {
     }
     match leader.finalize().await {
         Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
-        Err(FinalizeError::Nothing { .. }) => {}
+        Err(FinalizeError::NoHigherLevel { .. }) => {}
         Err(error) => {
             tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
         }
@@ -355,7 +355,7 @@ mod tests {
         let group = Group::start(Settings::new(dir.path(), 1), Replica::new()).await.unwrap();
         let journal = Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap();
         let config = Options::from_config(&Config::default());
-        let options = Options { node: NodeId(1), life: 1, data_dir: dir.path().to_owned(), ..config };
+        let options = Options { node: NodeId(1), start_number: 1, data_dir: dir.path().to_owned(), ..config };
         let (_admission, ledger) = Admission::start(group, options, &journal).await.unwrap();
         let shown = Calendar::utc().windows(clock::wall_us());
         let first = ledger.leader.with_state(State::windows);

@@ -41,34 +41,34 @@ pub struct SharedAdmission {
     state: Mutex<AdmissionState>,
     leader: OnceLock<Leader>,
     incarnation: OnceLock<Incarnation>,
-    aged: AtomicU64,
+    aged_grants: AtomicU64,
     /// The cluster's feature level when it was last read.
     level: AtomicU32,
     queue_depth: usize,
     calendar: Calendar,
     pub(super) reported_providers: ReportedProviders,
     /// Signals that an urgent message has to wait for its turn.
-    paced: Notify,
+    paced_send: Notify,
 }
 
 /// The admission state that the lock protects.
 pub struct AdmissionState {
     /// The lease holder, which manages this node's part of the ledger's capacity.
     pub holder: LeaseHolder,
-    names: HashMap<Arc<str>, PoolId>,
+    pool_ids: HashMap<Arc<str>, PoolId>,
     pools_version: Option<u64>,
     /// The ledger's pool version at the time when the node wrote its shares to disk.
     pools_version_min: u64,
     waiters: HashMap<WaitId, Waiter>,
     /// The number of queued requests per pool and priority. Empty queues have no entry.
-    depths: BTreeMap<(PoolId, u8), usize>,
+    queue_depths: BTreeMap<(PoolId, u8), usize>,
     /// No message is sent while a [`urgent::Batch`] is open.
     open_batches: usize,
 }
 
 struct Waiter {
     outcome: oneshot::Sender<WaitOutcome>,
-    at: (PoolId, u8),
+    queue_key: (PoolId, u8),
     since_us: u64,
     caller: Option<Scope>,
 }
@@ -81,14 +81,14 @@ impl fmt::Debug for SharedAdmission {
 
 impl AdmissionState {
     pub(crate) fn pool(&self, name: &str) -> Option<PoolId> {
-        self.names.get(name).copied()
+        self.pool_ids.get(name).copied()
     }
 
     /// Registers pools without reading the ledger.
     pub(crate) fn register_pools(&mut self, pools_version: u64, pools: &[OwnPool]) {
         self.pools_version_min = pools_version;
         for pool in pools {
-            self.names.insert(pool.name.clone(), pool.id);
+            self.pool_ids.insert(pool.name.clone(), pool.id);
             self.holder.set_pool(pool.id, pool.common);
         }
     }
@@ -100,7 +100,7 @@ impl AdmissionState {
 
     fn remove_waiter(&mut self, id: WaitId) -> Option<Waiter> {
         let waiter = self.waiters.remove(&id)?;
-        if let Entry::Occupied(mut depth) = self.depths.entry(waiter.at) {
+        if let Entry::Occupied(mut depth) = self.queue_depths.entry(waiter.queue_key) {
             *depth.get_mut() -= 1;
             if *depth.get() == 0 {
                 depth.remove();
@@ -121,23 +121,23 @@ impl SharedAdmission {
         holder.start(clock_now(), u64::try_from(degraded_after.as_micros()).unwrap_or(u64::MAX), order);
         let state = AdmissionState {
             holder,
-            names: HashMap::new(),
+            pool_ids: HashMap::new(),
             pools_version: None,
             pools_version_min: 0,
             waiters: HashMap::new(),
-            depths: BTreeMap::new(),
+            queue_depths: BTreeMap::new(),
             open_batches: 0,
         };
         Arc::new(Self {
             state: Mutex::new(state),
             leader: OnceLock::new(),
             incarnation: OnceLock::new(),
-            aged: AtomicU64::new(0),
+            aged_grants: AtomicU64::new(0),
             level: AtomicU32::new(0),
             queue_depth,
             calendar,
             reported_providers: ReportedProviders::default(),
-            paced: Notify::new(),
+            paced_send: Notify::new(),
         })
     }
 
@@ -185,12 +185,12 @@ impl SharedAdmission {
     }
 
     pub(crate) fn count_aged(&self) {
-        self.aged.fetch_add(1, Ordering::Relaxed);
+        self.aged_grants.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the total number of grants that were possible only because of aging.
     pub fn aged_grants(&self) -> u64 {
-        self.aged.load(Ordering::Relaxed)
+        self.aged_grants.load(Ordering::Relaxed)
     }
 
     /// Queues a request that the lease holder has just decided must wait.
@@ -209,16 +209,19 @@ impl SharedAdmission {
             return Err(Rejection::Unavailable { retry_after: Duration::from_secs(1) });
         }
         let at = (request.pool, request.priority.0);
-        let is_full = state.depths.get(&at).is_some_and(|&depth| depth >= self.queue_depth) || self.queue_depth == 0;
+        let is_full =
+            state.queue_depths.get(&at).is_some_and(|&depth| depth >= self.queue_depth) || self.queue_depth == 0;
         if is_full && !is_renewal {
             state.holder.cancel_wait(id);
             let (dimension, retry_after) = state.estimate_wait(request, None);
             return Err(Rejection::QueueFull { dimension, retry_after });
         }
-        *state.depths.entry(at).or_default() += 1;
+        *state.queue_depths.entry(at).or_default() += 1;
         let (sender, outcome) = oneshot::channel();
-        state.waiters.insert(id, Waiter { outcome: sender, at, since_us: clock::boot_us(), caller: request.tenant });
-        Ok(QueuePlace { shared: self.clone(), id, outcome, is_answered: false })
+        state
+            .waiters
+            .insert(id, Waiter { outcome: sender, queue_key: at, since_us: clock::boot_us(), caller: request.tenant });
+        Ok(QueuePlace { shared: self.clone(), id, outcome, has_outcome: false })
     }
 
     /// Processes a reply from the leader and wakes the affected requests.
@@ -258,13 +261,13 @@ impl SharedAdmission {
     pub fn degraded_modes(&self) -> Option<Vec<DegradedMode>> {
         let state = self.lock();
         let is_cut_off = state.holder.is_partitioned(clock_now());
-        is_cut_off.then(|| state.names.values().map(|&pool| state.holder.mode(pool)).collect())
+        is_cut_off.then(|| state.pool_ids.values().map(|&pool| state.holder.mode(pool)).collect())
     }
 
     /// Returns the degraded mode that each pool would use if the node were cut off.
     pub fn modes_if_isolated(&self) -> Vec<DegradedMode> {
         let state = self.lock();
-        state.names.values().map(|&pool| state.holder.mode(pool)).collect()
+        state.pool_ids.values().map(|&pool| state.holder.mode(pool)).collect()
     }
 
     /// Returns whether the node has loaded all of these pools. Without a majority, a restarted node loads only the
@@ -291,14 +294,14 @@ impl SharedAdmission {
             // The limit can be raised at any time.
             Retry::Ended if scope.kind != ScopeKind::Session => Duration::from_secs(86_400),
             Retry::OnRelease if is_quota(dimension) || scope.kind == ScopeKind::Session => {
-                return Rejection::Held { scope, dimension, retry_after: Duration::from_secs(1) };
+                return Rejection::QuotaReserved { scope, dimension, retry_after: Duration::from_secs(1) };
             }
             Retry::OnRelease | Retry::Ended => Duration::from_secs(1),
             Retry::Never(limit) => {
-                return Rejection::NeverFits { dimension, most: limit, of: LimitOwner::Caller(scope), oversize: None };
+                return Rejection::NeverFits { dimension, limit, owner: LimitOwner::Caller(scope), oversize: None };
             }
         };
-        Rejection::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
+        Rejection::Tenant { scope, dimension, retry_after, limit: None, shortfall: None }
     }
 
     /// Passes the wall clock's current quota windows to the lease holder.
@@ -353,10 +356,10 @@ impl SharedAdmission {
         let Some((version, index, pools)) = pools else { return };
         self.with_state(|state| {
             state.pools_version = Some(version);
-            state.names = pools.iter().map(|pool| (pool.name.clone(), pool.id)).collect();
+            state.pool_ids = pools.iter().map(|pool| (pool.name.clone(), pool.id)).collect();
             for pool in &pools {
                 state.holder.set_pool(pool.id, pool.terms);
-                if pool.provider.is_resting {
+                if pool.provider.is_backing_off {
                     state.holder.back_off_pool(pool.id, index);
                 }
             }
@@ -385,14 +388,14 @@ pub(crate) struct QueuePlace {
     shared: Arc<SharedAdmission>,
     id: WaitId,
     outcome: oneshot::Receiver<WaitOutcome>,
-    is_answered: bool,
+    has_outcome: bool,
 }
 
 impl QueuePlace {
     /// Waits for the leader's decision. Returns `None` if there will be no decision.
     pub(crate) async fn outcome(&mut self) -> Option<WaitOutcome> {
         let outcome = (&mut self.outcome).await.ok();
-        self.is_answered = true;
+        self.has_outcome = true;
         outcome
     }
 
@@ -407,7 +410,7 @@ impl QueuePlace {
 
 impl Drop for QueuePlace {
     fn drop(&mut self) {
-        if self.is_answered {
+        if self.has_outcome {
             return;
         }
         let id = self.id;
@@ -454,7 +457,7 @@ mod tests {
         let shared = SharedAdmission::new(10, Duration::from_secs(60), order.clone(), Calendar::utc());
         let mut nodes = Vec::new();
         for (id, &listen) in (1..).zip(&addresses) {
-            let peer = Some(Peer { listen, tls: None, detours: BTreeMap::default() });
+            let peer = Some(Peer { listen, tls: None, address_overrides: BTreeMap::default() });
             let members = (1..).zip(&addresses).map(|(id, address)| (id, address.to_string())).collect();
             let settings = Settings { peer, members, ..Settings::new(dir.join(id.to_string()), id) };
             let group = Group::start(settings, Replica::new()).await.unwrap();

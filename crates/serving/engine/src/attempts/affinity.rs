@@ -46,7 +46,10 @@ fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
 ///
 /// Of several new conversations with the same prefix, only the first goes to the home target. The others are load
 /// balanced, as are identical requests that a program sends repeatedly.
-fn home(pool: &Pool, Conversation { begun, answered }: Conversation) -> Option<usize> {
+fn home(
+    pool: &Pool,
+    Conversation { first_turn_hash: begun, first_exchange_hash: answered }: Conversation,
+) -> Option<usize> {
     let known = pool.sticky_targets.get(begun);
     match answered {
         Some(answered) => pool.sticky_targets.get(answered).or(known).or_else(|| pool.home_target(begun)),

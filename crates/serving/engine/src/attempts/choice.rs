@@ -20,13 +20,13 @@ enum Rank {
     Fresh,
     /// The target's provider has rate limited this request. The request waits in the queue until the provider accepts
     /// requests again.
-    BackInQueue,
+    Requeued,
     /// The target has failed this request but might succeed after a delay.
-    SameAgain,
+    RetrySameTarget,
     /// The target's provider requires a backoff.
-    Resting,
+    BackingOff,
     /// The target is unresponsive.
-    Silent,
+    Unresponsive,
 }
 
 /// The state of an eligible target.
@@ -35,22 +35,23 @@ struct CandidateState {
     was_called: bool,
     /// Whether the most recent failure was a rate limit from this target, and the request may queue for the target in
     /// the gateway.
-    may_go_back: bool,
-    is_silent: bool,
-    rest: Option<PacingDelay>,
+    may_requeue: bool,
+    is_unresponsive: bool,
+    pacing_delay: Option<PacingDelay>,
 }
 
 impl CandidateState {
     /// Returns the target's rank, or `None` if the target must not be called.
     fn rank(self, requirements: TargetRequirements) -> Option<Rank> {
-        let may_wait =
-            self.rest.is_none_or(|rest| requirements.waits_here.is_some_and(|max_wait| rest.lasts <= max_wait));
-        match (self.was_called, self.rest) {
-            (false, _) if self.is_silent => Some(Rank::Silent),
+        let may_wait = self
+            .pacing_delay
+            .is_none_or(|rest| requirements.max_gateway_wait.is_some_and(|max_wait| rest.duration <= max_wait));
+        match (self.was_called, self.pacing_delay) {
+            (false, _) if self.is_unresponsive => Some(Rank::Unresponsive),
             (false, None) => Some(Rank::Fresh),
-            (false, Some(rest)) => (may_wait || !rest.has_no_room).then_some(Rank::Resting),
-            (true, _) if self.may_go_back && may_wait => Some(Rank::BackInQueue),
-            (true, _) => Some(Rank::SameAgain),
+            (false, Some(rest)) => (may_wait || !rest.is_exhausted).then_some(Rank::BackingOff),
+            (true, _) if self.may_requeue && may_wait => Some(Rank::Requeued),
+            (true, _) => Some(Rank::RetrySameTarget),
         }
     }
 }
@@ -63,11 +64,11 @@ impl Attempts {
         routing_policy: &RoutingPolicy,
         requirements: TargetRequirements,
     ) -> Option<ChosenTarget> {
-        if let Some(target) = self.only.clone() {
-            let is_open = self.unfit.is_empty() && !self.has_called();
+        if let Some(target) = self.pinned_target.clone() {
+            let is_open = self.ineligible.is_empty() && !self.has_called();
             return is_open.then_some(ChosenTarget {
                 target,
-                number: 0,
+                index: 0,
                 wait: Duration::ZERO,
                 has_others: false,
                 trial: None,
@@ -77,8 +78,9 @@ impl Attempts {
         let retries = &routing_policy.retries;
         let is_retry = self.has_called();
         let too_late = self.deadline.is_some_and(|deadline| now >= deadline);
-        let requeue_target =
-            self.refused_by.filter(|_| requirements.waits_here.is_some() && self.refused <= REQUEUES_MAX);
+        let requeue_target = self
+            .rate_limited_by
+            .filter(|_| requirements.max_gateway_wait.is_some() && self.rate_limited_count <= REQUEUES_MAX);
         if too_late || is_retry && requeue_target.is_none() && self.retries >= retries.max {
             return None;
         }
@@ -89,18 +91,18 @@ impl Attempts {
             let Some(candidate) = self.candidate_state(pool, index, routing_policy, requirements, now) else {
                 continue;
             };
-            let candidate = CandidateState { may_go_back: requeue_target == Some(index), ..candidate };
+            let candidate = CandidateState { may_requeue: requeue_target == Some(index), ..candidate };
             let Some(rank) = candidate.rank(requirements) else { continue };
-            let rest = candidate.rest.map_or(Duration::ZERO, |rest| rest.lasts);
+            let rest = candidate.pacing_delay.map_or(Duration::ZERO, |rest| rest.duration);
             let (may_call, wait) = match rank {
-                Rank::Fresh | Rank::BackInQueue => (true, Duration::ZERO),
-                Rank::SameAgain => {
-                    let may_call = self.again < retries.same_target_max && rest <= retries.backoff_max;
-                    (may_call, rest.max(retries.backoff(self.again)))
+                Rank::Fresh | Rank::Requeued => (true, Duration::ZERO),
+                Rank::RetrySameTarget => {
+                    let may_call = self.same_target_retries < retries.same_target_max && rest <= retries.backoff_max;
+                    (may_call, rest.max(retries.backoff(self.same_target_retries)))
                 }
-                Rank::Resting | Rank::Silent => (is_last_resort, Duration::ZERO),
+                Rank::BackingOff | Rank::Unresponsive => (is_last_resort, Duration::ZERO),
             };
-            unresponsive = unresponsive.or((rank == Rank::Silent).then_some(index));
+            unresponsive = unresponsive.or((rank == Rank::Unresponsive).then_some(index));
             if may_call && best.is_none_or(|(known, ..)| rank < known) {
                 best = Some((rank, index, wait));
             }
@@ -120,15 +122,15 @@ impl Attempts {
             Some((index, trial)) => (index, Duration::ZERO, Some(trial)),
             None => best.map(|(_, index, wait)| (index, wait, None))?,
         };
-        if is_retry && rank != Some(Rank::BackInQueue) && !pool.budget.try_withdraw() {
+        if is_retry && rank != Some(Rank::Requeued) && !pool.retry_budget.try_withdraw() {
             return None;
         }
         if !is_retry {
-            pool.budget.deposit();
+            pool.retry_budget.deposit();
         }
         Some(ChosenTarget {
             target: pool.targets[index].clone(),
-            number: index,
+            index,
             wait,
             has_others: pool.targets.len() > 1,
             trial,
@@ -145,28 +147,28 @@ impl Attempts {
         now: Instant,
     ) -> Option<CandidateState> {
         let target = &pool.targets[index];
-        if self.unfit.contains(&index) || !self.is_eligible(target, routing_policy, requirements) {
+        if self.ineligible.contains(&index) || !self.is_eligible(target, routing_policy, requirements) {
             return None;
         }
-        let was_called = self.called.contains(&index) && !self.replicas.has_another;
+        let was_called = self.called_targets.contains(&index) && !self.replicas.has_another;
         let is_unresponsive =
             !was_called && self.has_choice(pool) && target.responsiveness.stall_duration(now).is_some();
-        let rest = target.pace.delay(requirements.tokens, now);
+        let rest = target.pacer.delay(requirements.tokens, now);
         if let (false, false, Some(rest)) = (was_called, is_unresponsive, rest) {
-            keep_soonest_retry(&mut self.barred, Error::UpstreamBusy { retry_after: rest.lasts });
+            keep_soonest_retry(&mut self.skip_reason, Error::UpstreamBusy { retry_after: rest.duration });
         }
-        Some(CandidateState { was_called, may_go_back: false, is_silent: is_unresponsive, rest })
+        Some(CandidateState { was_called, may_requeue: false, is_unresponsive, pacing_delay: rest })
     }
 
     /// Returns the targets in the order in which the request tries them: the conversation's home target, the targets of
     /// the same account, and then the rotation.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
-        let position = *self.turn.get_or_insert_with(|| pool.next_position());
+        let position = *self.rotation_position.get_or_insert_with(|| pool.next_position());
         let at = (position, self.streamed, now);
         let homes =
             self.conversation.map_or([None; 2], |conversation| affinity::preferred_targets(pool, conversation, at));
-        self.seals = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.get(conversation));
-        let account = self.seals.as_ref().map(|origin| origin.of.clone());
+        self.signature_origin = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.get(conversation));
+        let account = self.signature_origin.as_ref().map(|origin| origin.account.clone());
         let is_same_account = move |index: &usize| account.is_some() && pool.targets[*index].account == account;
         homes
             .into_iter()
@@ -185,22 +187,23 @@ impl Attempts {
         chosen: &ChosenTarget,
     ) -> Option<ChosenTarget> {
         let now = Instant::now();
-        let position = self.turn?;
-        self.unfit.push(chosen.number);
+        let position = self.rotation_position?;
+        self.ineligible.push(chosen.index);
         let index = pool.rotation(position).find(|index| {
             let target = &pool.targets[*index];
-            let is_new = !self.unfit.contains(index) && !self.called.contains(index) && !target.is_marketplace();
+            let is_new =
+                !self.ineligible.contains(index) && !self.called_targets.contains(index) && !target.is_marketplace();
             is_new
                 && self.is_eligible(target, routing_policy, requirements)
                 && target.responsiveness.stall_duration(now).is_none()
-                && target.pace.delay(requirements.tokens, now).is_none()
+                && target.pacer.delay(requirements.tokens, now).is_none()
         });
         if index.is_none() {
-            self.unfit.pop();
+            self.ineligible.pop();
         }
         index.map(|index| ChosenTarget {
             target: pool.targets[index].clone(),
-            number: index,
+            index,
             wait: Duration::ZERO,
             has_others: true,
             trial: None,
@@ -215,11 +218,11 @@ impl Attempts {
         requirements: TargetRequirements,
     ) -> bool {
         if let Some(region_error) = self.region_error(target) {
-            keep_soonest_retry(&mut self.barred, region_error);
+            keep_soonest_retry(&mut self.skip_reason, region_error);
             return false;
         }
-        if let Some(reason) = requirements.bars_suppliers.filter(|_| target.is_marketplace()) {
-            keep_soonest_retry(&mut self.barred, Error::NoSupplier { why: reason.to_owned() });
+        if let Some(reason) = requirements.supplier_denial.filter(|_| target.is_marketplace()) {
+            keep_soonest_retry(&mut self.skip_reason, Error::NoSupplier { reason: reason.to_owned() });
             return false;
         }
         let is_same = target.wire(requirements.wire).is_none_or(|wire| wire == requirements.wire);
@@ -229,16 +232,16 @@ impl Attempts {
                  another API format or another model.",
                 routing_policy.mode.description()
             );
-            keep_soonest_retry(&mut self.barred, Error::invalid("model", message));
+            keep_soonest_retry(&mut self.skip_reason, Error::invalid("model", message));
             return false;
         }
-        if target.pace.is_out_of_credit(Instant::now()) {
-            keep_soonest_retry(&mut self.barred, Error::UpstreamWithoutCredit);
+        if target.pacer.is_out_of_credit(Instant::now()) {
+            keep_soonest_retry(&mut self.skip_reason, Error::UpstreamOutOfCredit);
             return false;
         }
         match routing_policy.circuits.status(&target.name) {
             CircuitStatus::Open(retry_after) if !self.is_probing(&target.name) => {
-                keep_soonest_retry(&mut self.barred, Error::CircuitOpen { retry_after });
+                keep_soonest_retry(&mut self.skip_reason, Error::CircuitOpen { retry_after });
                 false
             }
             _ => true,
@@ -253,41 +256,59 @@ mod tests {
 
     #[test]
     fn the_lowest_rank_is_called_first() {
-        let needs = |waits_here| TargetRequirements { wire: Wire::Chat, tokens: 1, waits_here, bars_suppliers: None };
-        let rest = |seconds, has_no_room| Some(PacingDelay { lasts: Duration::from_secs(seconds), has_no_room });
-        let fresh = CandidateState { was_called: false, may_go_back: false, is_silent: false, rest: None };
+        let needs = |waits_here| TargetRequirements {
+            wire: Wire::Chat,
+            tokens: 1,
+            max_gateway_wait: waits_here,
+            supplier_denial: None,
+        };
+        let rest = |seconds, has_no_room| {
+            Some(PacingDelay { duration: Duration::from_secs(seconds), is_exhausted: has_no_room })
+        };
+        let fresh =
+            CandidateState { was_called: false, may_requeue: false, is_unresponsive: false, pacing_delay: None };
         let called = CandidateState { was_called: true, ..fresh };
-        let refused = CandidateState { may_go_back: true, ..called };
+        let refused = CandidateState { may_requeue: true, ..called };
         for (what, standing, there, here) in [
             ("nothing speaks against it", fresh, Some(Rank::Fresh), Some(Rank::Fresh)),
-            ("it answers nobody", CandidateState { is_silent: true, ..fresh }, Some(Rank::Silent), Some(Rank::Silent)),
+            (
+                "it answers nobody",
+                CandidateState { is_unresponsive: true, ..fresh },
+                Some(Rank::Unresponsive),
+                Some(Rank::Unresponsive),
+            ),
             (
                 "it has refused others",
-                CandidateState { rest: rest(3, false), ..fresh },
-                Some(Rank::Resting),
-                Some(Rank::Resting),
+                CandidateState { pacing_delay: rest(3, false), ..fresh },
+                Some(Rank::BackingOff),
+                Some(Rank::BackingOff),
             ),
-            ("it has no room for a while", CandidateState { rest: rest(3, true), ..fresh }, None, Some(Rank::Resting)),
-            ("it has no room for long", CandidateState { rest: rest(30, true), ..fresh }, None, None),
-            ("it has failed", called, Some(Rank::SameAgain), Some(Rank::SameAgain)),
-            ("it has refused this one", refused, Some(Rank::BackInQueue), Some(Rank::BackInQueue)),
+            (
+                "it has no room for a while",
+                CandidateState { pacing_delay: rest(3, true), ..fresh },
+                None,
+                Some(Rank::BackingOff),
+            ),
+            ("it has no room for long", CandidateState { pacing_delay: rest(30, true), ..fresh }, None, None),
+            ("it has failed", called, Some(Rank::RetrySameTarget), Some(Rank::RetrySameTarget)),
+            ("it has refused this one", refused, Some(Rank::Requeued), Some(Rank::Requeued)),
             (
                 "it rests a while",
-                CandidateState { rest: rest(3, true), ..refused },
-                Some(Rank::SameAgain),
-                Some(Rank::BackInQueue),
+                CandidateState { pacing_delay: rest(3, true), ..refused },
+                Some(Rank::RetrySameTarget),
+                Some(Rank::Requeued),
             ),
             (
                 "it rests for long",
-                CandidateState { rest: rest(30, true), ..refused },
-                Some(Rank::SameAgain),
-                Some(Rank::SameAgain),
+                CandidateState { pacing_delay: rest(30, true), ..refused },
+                Some(Rank::RetrySameTarget),
+                Some(Rank::RetrySameTarget),
             ),
         ] {
             assert_eq!(standing.rank(needs(None)), there, "{what}, where requests wait at the provider");
             assert_eq!(standing.rank(needs(Some(Duration::from_secs(10)))), here, "{what}, where they wait here");
         }
-        let order = [Rank::Fresh, Rank::BackInQueue, Rank::SameAgain, Rank::Resting, Rank::Silent];
+        let order = [Rank::Fresh, Rank::Requeued, Rank::RetrySameTarget, Rank::BackingOff, Rank::Unresponsive];
         assert!(order.is_sorted());
     }
 }

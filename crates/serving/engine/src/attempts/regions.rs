@@ -24,12 +24,13 @@ impl Attempts {
             |found: ResolvedModel| found.pool.targets.iter().any(|target| target.is_in_regions(regions, &found.model));
         let within = self.fallback.by_ref().filter(|model| pools.find(model).is_some_and(has_any));
         self.fallback = within.collect::<Vec<_>>().into_iter();
-        self.bound = Some(Box::new(RegionRestriction { regions: regions.clone(), model: found.model.clone() }));
+        self.region_restriction =
+            Some(Box::new(RegionRestriction { regions: regions.clone(), model: found.model.clone() }));
     }
 
     /// Returns the error for a target that is outside the allowed regions, or `None` if the target is allowed.
     pub(super) fn region_error(&self, target: &Target) -> Option<Error> {
-        let RegionRestriction { regions, model } = self.bound.as_deref()?;
+        let RegionRestriction { regions, model } = self.region_restriction.as_deref()?;
         (!target.is_in_regions(regions, model)).then(|| Error::OutsideRegions { regions: regions.join(", ") })
     }
 }
@@ -41,7 +42,7 @@ impl Target {
     /// elsewhere.
     pub fn is_in_regions(&self, regions: &[String], model: &Arc<str>) -> bool {
         let is_named = |region: &str| regions.iter().any(|named| named == region);
-        !matches!(self.place, TargetLocation::Http { .. })
+        !matches!(self.address, TargetLocation::Http { .. })
             || self.location.processing_regions(&self.upstream_model(model)).any(is_named)
     }
 }

@@ -10,7 +10,7 @@ pub struct ReplicaAttempts {
     /// The requirements of the next attempt for a replica.
     pub need: Option<Arc<ReplicaNeed>>,
     /// The replica for the current attempt.
-    pub at: Option<Box<Replica>>,
+    pub current: Option<Box<Replica>>,
     /// The replicas that have failed this request.
     pub failed: Vec<ReplicaId>,
     /// Whether a replica that has not failed this request is ready. If so, its target counts as not yet called.

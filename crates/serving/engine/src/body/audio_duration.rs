@@ -42,7 +42,8 @@ const FRAME_MS_MAX: f64 = 120.0;
 pub(super) fn duration_ms(file: &File, range: Range<u64>) -> (u64, bool) {
     let bytes = range.end - range.start;
     let reads = Cell::new(0);
-    let part = || BufReader::with_capacity(1 << 10, RangeReader { file, at: range.clone(), place: 0, reads: &reads });
+    let part =
+        || BufReader::with_capacity(1 << 10, RangeReader { file, range: range.clone(), position: 0, reads: &reads });
     // Treat a parser panic on client input as a failure to parse.
     let declared =
         catch_unwind(AssertUnwindSafe(|| duration_from_tags(part()).or_else(|| duration_from_webm(part(), bytes))))
@@ -93,8 +94,8 @@ fn duration_from_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> 
 /// A reader that presents a byte range of a file as a whole file.
 struct RangeReader<'a> {
     file: &'a File,
-    at: Range<u64>,
-    place: u64,
+    range: Range<u64>,
+    position: u64,
     reads: &'a Cell<u32>,
 }
 
@@ -104,10 +105,11 @@ impl Read for RangeReader<'_> {
         if self.reads.get() >= READS_MAX || into.len() > READ_BYTES_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let left = (self.at.end - self.at.start).saturating_sub(self.place);
+        let left = (self.range.end - self.range.start).saturating_sub(self.position);
         let length = into.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        let read = if length == 0 { 0 } else { self.file.read_at(&mut into[..length], self.at.start + self.place)? };
-        self.place += read as u64;
+        let read =
+            if length == 0 { 0 } else { self.file.read_at(&mut into[..length], self.range.start + self.position)? };
+        self.position += read as u64;
         Ok(read)
     }
 }
@@ -116,11 +118,11 @@ impl Seek for RangeReader<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let position = match to {
             SeekFrom::Start(position) => Some(position),
-            SeekFrom::End(by) => (self.at.end - self.at.start).checked_add_signed(by),
-            SeekFrom::Current(by) => self.place.checked_add_signed(by),
+            SeekFrom::End(by) => (self.range.end - self.range.start).checked_add_signed(by),
+            SeekFrom::Current(by) => self.position.checked_add_signed(by),
         };
-        self.place = position.ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(self.place)
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
     }
 }
 

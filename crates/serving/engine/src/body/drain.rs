@@ -35,12 +35,12 @@ pub struct DrainOnDropBody {
     body: Option<Incoming>,
     /// Whether the client is waiting for `100 Continue` before it sends the body. Such a client gets the final response
     /// instead.
-    waits: bool,
+    expects_continue: bool,
 }
 
 impl DrainOnDropBody {
     pub fn new(body: Incoming, expects_continue: bool) -> Self {
-        Self { body: Some(body), waits: expects_continue }
+        Self { body: Some(body), expects_continue }
     }
 }
 
@@ -49,7 +49,7 @@ impl Body for DrainOnDropBody {
     type Error = hyper::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        self.waits = false;
+        self.expects_continue = false;
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
         if !matches!(frame, Some(Ok(_))) || body.is_end_stream() {
@@ -69,7 +69,7 @@ impl Body for DrainOnDropBody {
 
 impl Drop for DrainOnDropBody {
     fn drop(&mut self) {
-        let rest = self.body.take().filter(|body| !self.waits && !body.is_end_stream());
+        let rest = self.body.take().filter(|body| !self.expects_continue && !body.is_end_stream());
         if let (Some(rest), Ok(runtime)) = (rest, Handle::try_current()) {
             runtime.spawn(discard(rest));
         }

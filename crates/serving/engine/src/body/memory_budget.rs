@@ -39,13 +39,13 @@ pub struct BodyMemory(Arc<MemoryState>);
 
 #[derive(Debug)]
 struct MemoryState {
-    most: u64,
-    taken: Mutex<MemoryUse>,
+    limit_bytes: u64,
+    usage: Mutex<MemoryUse>,
 }
 
 #[derive(Debug, Default)]
 struct MemoryUse {
-    all: u64,
+    total: u64,
     by_key: HashMap<KeyId, u64>,
     freed: FreedBytes,
 }
@@ -53,25 +53,25 @@ struct MemoryUse {
 /// The number of bytes that were freed in the current interval and in the previous interval.
 #[derive(Debug, Default)]
 struct FreedBytes {
-    span: u64,
-    now: u64,
-    before: u64,
+    interval: u64,
+    current: u64,
+    previous: u64,
 }
 
 impl FreedBytes {
     fn add(&mut self, bytes: u64, now_us: u64) {
         let span = now_us / MEASURE_INTERVAL_US;
-        if span != self.span {
-            self.before = if span == self.span + 1 { self.now } else { 0 };
-            (self.span, self.now) = (span, 0);
+        if span != self.interval {
+            self.previous = if span == self.interval + 1 { self.current } else { 0 };
+            (self.interval, self.current) = (span, 0);
         }
-        self.now += bytes;
+        self.current += bytes;
     }
 
     /// Estimates the time until `bytes` have been freed at the recent rate.
     fn time_to_free(&mut self, bytes: u64, now_us: u64) -> Duration {
         self.add(0, now_us);
-        let freed = self.before + self.now;
+        let freed = self.previous + self.current;
         let us = MEASURE_INTERVAL_US + now_us % MEASURE_INTERVAL_US;
         let us = u128::from(bytes) * u128::from(us) / u128::from(freed.max(1));
         Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX)).clamp(RETRY_AFTER_RANGE[0], RETRY_AFTER_RANGE[1])
@@ -81,7 +81,7 @@ impl FreedBytes {
 /// A memory reservation for a body, which is released on drop.
 #[derive(Debug)]
 pub struct MemoryReservation {
-    room: Arc<MemoryState>,
+    budget: Arc<MemoryState>,
     key: KeyId,
     bytes: u64,
 }
@@ -89,7 +89,7 @@ pub struct MemoryReservation {
 /// The memory of a buffer that a message or a line is read into.
 #[derive(Debug)]
 pub struct BufferReservation {
-    held: MemoryReservation,
+    reservation: MemoryReservation,
     bytes: usize,
 }
 
@@ -108,16 +108,17 @@ impl BufferReservation {
     /// Returns the same errors as [`Self::add`].
     pub fn fill_to(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes = bytes;
-        let missing = bytes.saturating_sub(self.held.bytes as usize);
-        if bytes > SMALL_BODY_BYTES_MAX && missing > 0 { self.held.grow(missing) } else { Ok(()) }
+        let missing = bytes.saturating_sub(self.reservation.bytes as usize);
+        if bytes > SMALL_BODY_BYTES_MAX && missing > 0 { self.reservation.grow(missing) } else { Ok(()) }
     }
 
     /// Starts the next message. A socket's read buffer never shrinks, so a large one stays reserved until the socket
     /// closes.
     pub fn restart(&mut self) {
         self.bytes = 0;
-        if (1..=UNCOUNTED_BUFFER_MAX).contains(&self.held.bytes) {
-            self.held = MemoryReservation { room: self.held.room.clone(), key: self.held.key, bytes: 0 };
+        if (1..=UNCOUNTED_BUFFER_MAX).contains(&self.reservation.bytes) {
+            self.reservation =
+                MemoryReservation { budget: self.reservation.budget.clone(), key: self.reservation.key, bytes: 0 };
         }
     }
 }
@@ -125,7 +126,7 @@ impl BufferReservation {
 impl BodyMemory {
     /// Creates an empty reservation for the data that arrives on an API key's socket.
     pub fn buffer_reservation(&self, key: KeyId) -> BufferReservation {
-        BufferReservation { held: MemoryReservation { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
+        BufferReservation { reservation: MemoryReservation { budget: self.0.clone(), key, bytes: 0 }, bytes: 0 }
     }
 
     /// Creates a budget of `limit_mb` MiB. If `limit_mb` is 0, the budget is a fraction of the memory that the process
@@ -135,17 +136,17 @@ impl BodyMemory {
             0 => memory_limit::limit_bytes().map_or(u64::MAX, |memory| memory / MEMORY_DIVISOR),
             limit_mb => limit_mb << 20,
         };
-        Self(Arc::new(MemoryState { most: limit, taken: Mutex::default() }))
+        Self(Arc::new(MemoryState { limit_bytes: limit, usage: Mutex::default() }))
     }
 
     /// Returns the size of the largest body that can ever fit, which is the limit for one API key.
     pub(crate) fn body_bytes_max(&self) -> usize {
-        usize::try_from(self.0.most / 2).unwrap_or(usize::MAX)
+        usize::try_from(self.0.limit_bytes / 2).unwrap_or(usize::MAX)
     }
 
     /// Returns the number of reserved bytes.
     pub fn reserved_bytes(&self) -> u64 {
-        self.0.taken.lock().all
+        self.0.usage.lock().total
     }
 
     /// Reserves memory for a body of an API key.
@@ -153,7 +154,7 @@ impl BodyMemory {
     /// # Errors
     /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
     pub(super) fn acquire(&self, key: KeyId, bytes: usize) -> Result<MemoryReservation, Error> {
-        let mut reservation = MemoryReservation { room: self.0.clone(), key, bytes: 0 };
+        let mut reservation = MemoryReservation { budget: self.0.clone(), key, bytes: 0 };
         reservation.grow(bytes)?;
         Ok(reservation)
     }
@@ -179,10 +180,10 @@ impl BodyMemory {
     /// Counts memory that is used whether or not the budget has room. New requests are rejected until it is released.
     pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> MemoryReservation {
         let bytes = bytes as u64;
-        let mut usage = self.0.taken.lock();
-        usage.all += bytes;
+        let mut usage = self.0.usage.lock();
+        usage.total += bytes;
         *usage.by_key.entry(key).or_default() += bytes;
-        MemoryReservation { room: self.0.clone(), key, bytes }
+        MemoryReservation { budget: self.0.clone(), key, bytes }
     }
 
     /// Reserves memory for a body that was assembled from other bodies. The reservation lasts as long as any reference
@@ -205,31 +206,31 @@ impl MemoryReservation {
     /// Returns the same errors as [`BodyMemory::acquire`].
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
-        let limit = self.room.most;
-        let mut usage = self.room.taken.lock();
+        let limit = self.budget.limit_bytes;
+        let mut usage = self.budget.usage.lock();
         let key_bytes = usage.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
-        let all = usage.all.saturating_add(more);
+        let all = usage.total.saturating_add(more);
         let is_key_limit = all <= limit;
         let missing = all.saturating_sub(limit).max(key_bytes.saturating_sub(limit.saturating_sub(all)));
         if missing > 0 {
             let retry_after = usage.freed.time_to_free(missing, base::clock::boot_us());
-            return Err(Error::NoMemory { is_of_key: is_key_limit, retry_after });
+            return Err(Error::NoMemory { is_key_limit, retry_after });
         }
-        (usage.all, self.bytes) = (all, self.bytes + more);
+        (usage.total, self.bytes) = (all, self.bytes + more);
         usage.by_key.insert(self.key, key_bytes);
         Ok(())
     }
 
     /// Wraps `bytes` so that this reservation lasts as long as any reference to them.
     pub fn attach_to(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
-        Bytes::from_owner(OwnedBytes { bytes, _held: self })
+        Bytes::from_owner(OwnedBytes { bytes, _reservation: self })
     }
 }
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        let mut usage = self.room.taken.lock();
-        usage.all -= self.bytes;
+        let mut usage = self.budget.usage.lock();
+        usage.total -= self.bytes;
         if let Some(key_bytes) = usage.by_key.get_mut(&self.key) {
             *key_bytes -= self.bytes;
             if *key_bytes == 0 {
@@ -242,7 +243,7 @@ impl Drop for MemoryReservation {
 
 struct OwnedBytes<T> {
     bytes: T,
-    _held: MemoryReservation,
+    _reservation: MemoryReservation,
 }
 
 impl<T: AsRef<[u8]>> AsRef<[u8]> for OwnedBytes<T> {
@@ -263,12 +264,12 @@ mod tests {
         let one = [1; 16];
         let other = [2; 16];
         let mut held: Vec<MemoryReservation> = (0..4).map(|_| room.acquire(one, MB).unwrap()).collect();
-        assert!(matches!(room.acquire(one, MB), Err(Error::NoMemory { is_of_key: true, .. })));
+        assert!(matches!(room.acquire(one, MB), Err(Error::NoMemory { is_key_limit: true, .. })));
         held.push(room.acquire(other, 2 * MB).unwrap());
-        assert!(matches!(room.acquire(other, MB), Err(Error::NoMemory { is_of_key: true, .. })));
-        assert!(matches!(room.acquire([3; 16], 3 * MB), Err(Error::NoMemory { is_of_key: false, .. })));
+        assert!(matches!(room.acquire(other, MB), Err(Error::NoMemory { is_key_limit: true, .. })));
+        assert!(matches!(room.acquire([3; 16], 3 * MB), Err(Error::NoMemory { is_key_limit: false, .. })));
         drop(held);
-        assert_eq!((room.reserved_bytes(), room.0.taken.lock().by_key.len()), (0, 0));
+        assert_eq!((room.reserved_bytes(), room.0.usage.lock().by_key.len()), (0, 0));
         assert!(room.acquire(one, room.body_bytes_max()).is_ok());
     }
 

@@ -100,7 +100,7 @@ mod tests {
         let cost = reserved.cost.clone();
         let parsed = memory.reserved_bytes();
         assert!(parsed > 20 << 20, "{parsed}");
-        assert!(matches!(reserve(&body).await, Err(Error::NoMemory { is_of_key: true, .. })));
+        assert!(matches!(reserve(&body).await, Err(Error::NoMemory { is_key_limit: true, .. })));
         assert!(
             cost.during_translation(&body, || memory.reserved_bytes()) > 2 * parsed,
             "a translation is never rejected"

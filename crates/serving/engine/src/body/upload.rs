@@ -46,10 +46,10 @@ pub struct Upload {
     bytes: u64,
     boundary: String,
     /// The properties of the files that are needed to calculate the cost.
-    pub attached: Attachments,
+    pub attachments: Attachments,
     /// A hash of the files' names, media types and contents.
     pub digest: [u8; 32],
-    _held: MemoryReservation,
+    _reservation: MemoryReservation,
 }
 
 impl Upload {
@@ -95,7 +95,7 @@ pub async fn collect_any(
     body: Body,
     context: &mut RequestContext,
 ) -> Result<(Bytes, Option<Arc<Upload>>), Error> {
-    let kind = route.kind.filter(|kind| kind.sent == RequestEncoding::Form && context.body.is_none());
+    let kind = route.kind.filter(|kind| kind.encoding == RequestEncoding::Form && context.body.is_none());
     let boundary = kind.and_then(|_| multer::parse_boundary(headers.get(CONTENT_TYPE)?.to_str().ok()?).ok());
     let Some((kind, boundary)) = kind.zip(boundary) else {
         return Ok((collect(limits, headers, body, context).await?, None));
@@ -108,7 +108,7 @@ pub async fn collect_any(
     let started_us = base::clock::boot_us();
     let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
     let read = Box::pin(read(limits, (kind, key), body, boundary)).await;
-    context.outside_us += base::clock::boot_us().saturating_sub(started_us);
+    context.external_us += base::clock::boot_us().saturating_sub(started_us);
     read.map(|(fields, upload)| (fields, Some(Arc::new(upload))))
 }
 
@@ -181,14 +181,14 @@ fn chunks(
     unparsed: Arc<AtomicUsize>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
     let started_at = Instant::now();
-    let time_max = limits.time_max;
+    let time_max = limits.idle_timeout;
     futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, received_bytes, unparsed)| async move {
         // Yield, because the parser consumes all available chunks before it returns anything.
         tokio::task::yield_now().await;
         let frame =
             tokio::time::timeout_at(chunk_deadline(started_at, time_max, received_bytes as u64), body.frame()).await;
         let Some(frame) = frame.map_err(|_| Error::BodyTimeout)? else { return Ok(None) };
-        let data = frame.map_err(|_| Error::BodyBroken)?.into_data().unwrap_or_default();
+        let data = frame.map_err(|_| Error::BodyInterrupted)?.into_data().unwrap_or_default();
         let received_bytes = received_bytes + data.len();
         if received_bytes > limit {
             return Err(Error::BodyTooLarge { limit });
@@ -203,7 +203,9 @@ fn chunks(
 /// Converts a multipart parser error into a request error.
 pub fn multipart_error(cause: multer::Error) -> Error {
     match cause {
-        multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |error| *error),
+        multer::Error::StreamReadFailed(cause) => {
+            cause.downcast::<Error>().map_or(Error::BodyInterrupted, |error| *error)
+        }
         _ => invalid_form_error(),
     }
 }
@@ -239,12 +241,12 @@ struct Spool {
     written: u64,
     files: Vec<Range<u64>>,
     boundary: String,
-    held: MemoryReservation,
+    reservation: MemoryReservation,
 }
 
 impl Spool {
     async fn create(limits: &BodyLimits, key: [u8; 16]) -> Result<Self, Error> {
-        let folder = limits.folder.clone();
+        let folder = limits.upload_dir.clone();
         let file = blocking(move || tempfile::tempfile_in(folder)).await?;
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|_| Error::Internal)?;
@@ -255,7 +257,7 @@ impl Spool {
             written: 0,
             files: Vec::new(),
             boundary: hex::encode(random),
-            held: limits.disk.acquire(key, 0)?,
+            reservation: limits.disk.acquire(key, 0)?,
         })
     }
 
@@ -301,7 +303,7 @@ impl Spool {
     }
 
     async fn write(&mut self) -> Result<(), Error> {
-        self.held.grow(self.pending.len())?;
+        self.reservation.grow(self.pending.len())?;
         self.written = self.length();
         let pending = std::mem::take(&mut self.pending);
         let contents = std::mem::take(&mut self.contents);
@@ -317,16 +319,23 @@ impl Spool {
     async fn finish(mut self, are_recordings: bool) -> Result<Upload, Error> {
         self.pending.extend(format!("--{}--\r\n", self.boundary).bytes());
         self.write().await?;
-        let Self { disk, written: bytes, files, boundary, held, .. } = self;
+        let Self { disk, written: bytes, files, boundary, reservation: held, .. } = self;
         let (file, hash) = disk.ok_or(Error::Internal)?;
         blocking(move || {
             let mut attached = Attachments { files: files.len() as u64, ..Attachments::default() };
             for at in files.into_iter().filter(|_| are_recordings) {
                 let (milliseconds, is_estimate) = audio_duration::duration_ms(&file, at);
                 attached.milliseconds = attached.milliseconds.saturating_add(milliseconds);
-                attached.is_guessed |= is_estimate;
+                attached.is_duration_estimated |= is_estimate;
             }
-            Ok(Upload { file, bytes, boundary, attached, digest: hash.finalize().into(), _held: held })
+            Ok(Upload {
+                file,
+                bytes,
+                boundary,
+                attachments: attached,
+                digest: hash.finalize().into(),
+                _reservation: held,
+            })
         })
         .await
     }
@@ -335,6 +344,6 @@ impl Spool {
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)?.map_err(|cause| {
         tracing::error!(%cause, "failed to write an upload to the data directory");
-        Error::UploadUnwritten
+        Error::UploadWriteFailed
     })
 }

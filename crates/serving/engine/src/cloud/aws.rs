@@ -149,11 +149,11 @@ impl CredentialChain<'_> {
         let signed =
             SignableRequest { url: &url, region: self.region, service: "sts", body_hash: &body_hash(form.as_bytes()) };
         source
-            .proof
+            .secret
             .authorize_post(&signed, &mut headers)
             .ok_or("the credentials contain characters that are not allowed in an HTTP header")?;
         let request = self.client.request(Method::POST, url.as_str()).headers(headers).body(form);
-        parse_sts_response(&fetch_text(STS, request, &[source.proof.sent_secret()]).await?)
+        parse_sts_response(&fetch_text(STS, request, &[source.secret.sent_secret()]).await?)
     }
 
     fn sts_url(&self) -> String {

@@ -158,7 +158,7 @@ async fn impersonate(
 ) -> Result<Token, String> {
     const IMPERSONATION_LABEL: &str = "Google's service account impersonation API";
     let body = value!({ "delegates": delegates, "scope": [SCOPE], "lifetime": "3600s" });
-    let source_token = source_token.proof.sent_secret();
+    let source_token = source_token.secret.sent_secret();
     let response = fetch_json(
         IMPERSONATION_LABEL,
         client.request(Method::POST, url).bearer_auth(source_token).json(&body),

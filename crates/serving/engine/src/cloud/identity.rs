@@ -25,13 +25,13 @@ const FORCED_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The machine's identity, or a role that it assumes, at one cloud provider.
 #[derive(Debug)]
 pub struct CloudIdentity {
-    wanted: TokenParams,
+    params: TokenParams,
     variables: CloudVariables,
     state: watch::Sender<State>,
     /// The renewal round that a request is waiting for.
-    asked: watch::Sender<u64>,
+    requested_round: watch::Sender<u64>,
     /// The boot clock time and the round of the last renewal that a rejection triggered.
-    forced: Mutex<Option<(Duration, u64)>>,
+    last_forced_renewal: Mutex<Option<(Duration, u64)>>,
     started: Once,
 }
 
@@ -48,33 +48,26 @@ struct State {
 #[derive(Clone, Debug)]
 pub struct RenewalFailure {
     /// The cloud provider's error message.
-    pub why: String,
+    pub message: String,
     /// The remaining lifetime of the previous token, if it is still valid.
-    pub left: Option<Duration>,
+    pub remaining_lifetime: Option<Duration>,
 }
 
 impl CloudIdentity {
     pub(super) fn new(params: TokenParams, variables: CloudVariables) -> Self {
         let state = watch::Sender::default();
         let requested_round = watch::Sender::default();
-        Self {
-            wanted: params,
-            variables,
-            state,
-            asked: requested_round,
-            forced: Mutex::default(),
-            started: Once::new(),
-        }
+        Self { params, variables, state, requested_round, last_forced_renewal: Mutex::default(), started: Once::new() }
     }
 
     /// Returns the cloud provider that this identity belongs to.
     pub fn auth(&self) -> Auth {
-        self.wanted.auth
+        self.params.auth
     }
 
     /// Returns the identity's display name.
     pub fn name(&self) -> String {
-        let TokenParams { auth, role, within, .. } = &self.wanted;
+        let TokenParams { auth, role, scope_or_region: within, .. } = &self.params;
         let region = if *auth == Auth::Aws { format!(" in {within}") } else { String::new() };
         let role = if role.is_empty() { String::new() } else { format!(" as {role}") };
         format!("{}{region}{role}", auth.name())
@@ -83,13 +76,13 @@ impl CloudIdentity {
     /// Returns the failure of the most recent renewal, if it failed.
     pub fn failure(&self) -> Option<RenewalFailure> {
         let message = self.state.borrow().failure.clone()?;
-        Some(RenewalFailure { why: message, left: self.current().map(|token| token.remaining_lifetime()) })
+        Some(RenewalFailure { message, remaining_lifetime: self.current().map(|token| token.remaining_lifetime()) })
     }
 
     /// Starts renewing the token, for as long as the identity exists.
     pub(crate) fn start_renewal(self: &Arc<Self>, jobs: &Jobs, client: impl FnOnce() -> TokenClient) {
         self.started.call_once(|| {
-            let state = (Arc::downgrade(self), self.asked.subscribe(), client());
+            let state = (Arc::downgrade(self), self.requested_round.subscribe(), client());
             jobs.supervise(
                 Job::new("cloud-tokens").reported_elsewhere(),
                 state,
@@ -120,12 +113,12 @@ impl CloudIdentity {
 
     /// Returns a replacement for a token that a provider has rejected, if the cloud issues a different token.
     pub(crate) async fn replace_rejected(&self, rejected: &Token) -> Option<Arc<Token>> {
-        let is_other = |token: &Arc<Token>| token.proof != rejected.proof;
+        let is_other = |token: &Arc<Token>| token.secret != rejected.secret;
         if let Some(newer) = self.current().filter(is_other) {
             return Some(newer);
         }
         let round = {
-            let mut forced = self.forced.lock();
+            let mut forced = self.last_forced_renewal.lock();
             let now = base::clock::boot();
             let recent = forced.filter(|(at, _)| now < *at + FORCED_RENEWAL_INTERVAL);
             forced.insert(recent.unwrap_or_else(|| (now, self.state.borrow().rounds + 1))).1
@@ -134,7 +127,7 @@ impl CloudIdentity {
     }
 
     async fn await_renewal(&self, round: u64) -> Option<Arc<Token>> {
-        self.asked.send_modify(|requested_round| *requested_round = round.max(*requested_round));
+        self.requested_round.send_modify(|requested_round| *requested_round = round.max(*requested_round));
         let mut state = self.state.subscribe();
         // Only the token that is valid afterward matters, whether or not the round has finished.
         let _ = tokio::time::timeout(TOKEN_WAIT_TIMEOUT, state.wait_for(|state| state.rounds >= round)).await.is_ok();
@@ -143,7 +136,7 @@ impl CloudIdentity {
 
     /// Runs one renewal round and returns the new token's lifetime.
     async fn renew_once(&self, client: &TokenClient) -> Option<Duration> {
-        let fetched = fetch(client, &self.variables, &self.wanted).await.and_then(|token| {
+        let fetched = fetch(client, &self.variables, &self.params).await.and_then(|token| {
             match token.remaining_lifetime() > EXPIRY_MARGIN {
                 true => Ok(Arc::new(token)),
                 false => Err("the issued token has already expired; check this machine's clock".to_owned()),
@@ -163,7 +156,7 @@ impl CloudIdentity {
             state.failure = fetched.as_ref().err().cloned();
             state.token = fetched.as_ref().ok().cloned().or(state.token.take());
         });
-        fetched.ok().map(|token| token.ends.map_or(2 * RELOAD_INTERVAL, |_| token.remaining_lifetime()))
+        fetched.ok().map(|token| token.expires_at.map_or(2 * RELOAD_INTERVAL, |_| token.remaining_lifetime()))
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 /// An access token or a set of session keys.
 #[derive(Debug)]
 pub(crate) struct Token {
-    pub(crate) proof: AuthSecret,
+    pub(crate) secret: AuthSecret,
     /// The boot clock time at which the token expires. Keys from a file or the environment never expire.
-    pub(super) ends: Option<Duration>,
+    pub(super) expires_at: Option<Duration>,
     /// The Google Cloud project that the identity belongs to.
     pub(crate) project: Option<String>,
     /// The Google Cloud project that a user's requests count toward.
@@ -58,7 +58,7 @@ impl AuthSecret {
 impl Token {
     pub(super) fn new(secret: AuthSecret, lifetime: Option<Duration>) -> Self {
         let expires_at = lifetime.map(|lifetime| base::clock::boot().saturating_add(lifetime));
-        Self { proof: secret, ends: expires_at, project: None, quota_project: None }
+        Self { secret, expires_at, project: None, quota_project: None }
     }
 
     /// Parses an OAuth 2.0 token response (RFC 6749, 5.1). Azure's metadata services encode numbers as strings, and
@@ -79,7 +79,7 @@ impl Token {
 
     /// Returns the token's remaining lifetime.
     pub(super) fn remaining_lifetime(&self) -> Duration {
-        self.ends.map_or(Duration::MAX, |expires_at| expires_at.saturating_sub(base::clock::boot()))
+        self.expires_at.map_or(Duration::MAX, |expires_at| expires_at.saturating_sub(base::clock::boot()))
     }
 }
 

@@ -60,12 +60,12 @@ pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) ->
             capitalize(&subject.model()),
             retry_in(retry_after)
         ),
-        Rejection::Held { scope, .. } if scope.is_end_user() => {
+        Rejection::QuotaReserved { scope, .. } if scope.is_end_user() => {
             "The rest of your usage limit is reserved for responses that are still being generated. Try again when \
              they finish."
                 .to_owned()
         }
-        Rejection::Held { scope, dimension, retry_after } => {
+        Rejection::QuotaReserved { scope, dimension, retry_after } => {
             let limit = match dimension {
                 Dimension::Quota(kind) => quota_noun(kind),
                 _ => "capacity",
@@ -76,11 +76,11 @@ pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) ->
                 retry_in(retry_after)
             )
         }
-        Rejection::SessionEnded { ref name, ref why } => format!("Session \"{}\" {why}", truncate_input(name)),
-        Rejection::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, most, shortfall } => {
+        Rejection::SessionEnded { ref name, reason: ref why } => format!("Session \"{}\" {why}", truncate_input(name)),
+        Rejection::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, limit: most, shortfall } => {
             let in_effect = subject.limits.as_ref().and_then(|limits| limits.quotas.get(kind));
             let quota =
-                ExhaustedQuota { kind, most: in_effect.map(|limit| limit.most).or(most), shortfall, retry_after };
+                ExhaustedQuota { kind, limit: in_effect.map(|limit| limit.most).or(most), shortfall, retry_after };
             if scope.is_end_user() { quota.end_user_message() } else { quota.developer_message(&subject.owner(scope)) }
         }
         Rejection::Tenant { scope, retry_after, .. } if scope.is_end_user() => {
@@ -92,7 +92,9 @@ pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) ->
             rate_limit(dimension, subject.limits.as_ref()),
             retry_in(retry_after)
         ),
-        Rejection::NeverFits { dimension, most, of, oversize } => too_large(dimension, most, of, oversize, subject),
+        Rejection::NeverFits { dimension, limit: most, owner: of, oversize } => {
+            too_large(dimension, most, of, oversize, subject)
+        }
         Rejection::UpgradePending => {
             "This API key has a limit that the cluster cannot enforce until its upgrade is finalized. Ask an \
              administrator to run `gateway cluster upgrade finalize`."
@@ -233,7 +235,7 @@ fn setting(dimension: Dimension, is_caller_limit: bool) -> &'static str {
 /// A budget or quota that has too little left for a request.
 struct ExhaustedQuota {
     kind: QuotaKind,
-    most: Option<u64>,
+    limit: Option<u64>,
     shortfall: Option<Shortfall>,
     /// The time until the window resets.
     retry_after: Duration,
@@ -242,7 +244,7 @@ struct ExhaustedQuota {
 impl ExhaustedQuota {
     fn developer_message(&self, owner: &str) -> String {
         let owner = capitalize(owner);
-        let allowance = describe_quota(self.kind, self.most);
+        let allowance = describe_quota(self.kind, self.limit);
         let noun = quota_noun(self.kind);
         if let Some(needed) = self.needed_above_limit() {
             return format!(
@@ -266,7 +268,7 @@ impl ExhaustedQuota {
     /// Returns the message for an end user. Chat applications show it to users who do not know about the gateway.
     fn end_user_message(&self) -> String {
         const CONTACT_ADMIN_HINT: &str = "If you need more, contact your administrator.";
-        let allowance = describe_quota(self.kind, self.most);
+        let allowance = describe_quota(self.kind, self.limit);
         if let Some(needed) = self.needed_above_limit() {
             return format!(
                 "You have a {allowance}, but this conversation needs {needed}. Start a shorter conversation, or \
@@ -287,12 +289,12 @@ impl ExhaustedQuota {
 
     /// Returns what the request needs if that exceeds the whole limit, so that waiting for the reset does not help.
     fn needed_above_limit(&self) -> Option<String> {
-        let (shortfall, maximum) = self.shortfall.zip(self.most)?;
+        let (shortfall, maximum) = self.shortfall.zip(self.limit)?;
         (shortfall.needed > maximum).then(|| self.format_needed(shortfall.needed, maximum))
     }
 
     fn remaining_and_needed(&self) -> Option<(String, String)> {
-        let Shortfall { left, needed } = self.shortfall.filter(|shortfall| shortfall.left > 0)?;
+        let Shortfall { remaining: left, needed } = self.shortfall.filter(|shortfall| shortfall.remaining > 0)?;
         Some((format_amount(self.kind, left), self.format_needed(needed, left)))
     }
 
@@ -355,8 +357,8 @@ mod tests {
             scope: KEY,
             dimension: Dimension::Quota(QuotaWindow::Total.budget()),
             retry_after: Duration::from_secs(1),
-            most: Some(3_000_000_000),
-            shortfall: Some(Shortfall { left, needed }),
+            limit: Some(3_000_000_000),
+            shortfall: Some(Shortfall { remaining: left, needed }),
         };
         rejection_message(&refusal, &Subject { key: Some("ci"), ..Subject::default() })
     }

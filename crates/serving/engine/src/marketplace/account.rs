@@ -30,9 +30,9 @@ impl std::fmt::Debug for Account {
 #[derive(Debug)]
 pub enum SignUpOutcome {
     /// The account was created.
-    Made(Account),
+    Created(Account),
     /// A verification code was sent to the email address. The value is the ID of the pending account.
-    WaitsForCode(String),
+    AwaitingVerification(String),
 }
 
 /// The reason that an operation on the gateway's marketplace account failed.
@@ -131,7 +131,7 @@ impl Marketplace {
         }
         let created =
             service.request(Method::POST, "/users", Some(&request_body)).await.map_err(|cause| match cause {
-                MarketplaceError::Refused(reason)
+                MarketplaceError::Rejected(reason)
                     if reason.contains("there is an account") || reason.contains("already exists") =>
                 {
                     AccountError::EmailInUse
@@ -139,7 +139,7 @@ impl Marketplace {
                 cause => AccountError::from_request(cause),
             })?;
         let id = created["id"].as_str().unwrap_or_default().to_owned();
-        Ok(self.parse_account(&created).map_or(SignUpOutcome::WaitsForCode(id), SignUpOutcome::Made))
+        Ok(self.parse_account(&created).map_or(SignUpOutcome::AwaitingVerification(id), SignUpOutcome::Created))
     }
 
     /// Verifies an email address with the code that was sent to it.
@@ -163,7 +163,7 @@ impl Marketplace {
     pub async fn rotate_key(&self) -> Result<Account, AccountError> {
         let member = self.member().ok_or(AccountError::NoAccount)?;
         let response =
-            member.service.request(Method::POST, "/users/me/key", None).await.map_err(AccountError::from_request)?;
+            member.client.request(Method::POST, "/users/me/key", None).await.map_err(AccountError::from_request)?;
         let account = self.parse_account(&response).ok_or(AccountError::NoApiKey)?;
         Ok(Account { secret: member.secret.clone(), ..account })
     }

@@ -40,9 +40,9 @@ impl Marketplace {
     ///
     /// Returns [`Error::BadPass`] if the pass is not valid for this gateway.
     pub fn authenticate_buyer(&self, headers: &HeaderMap) -> Result<BuyerRequest, Error> {
-        let bad = |cause: PassError| Error::BadPass { why: cause.to_string() };
+        let bad = |cause: PassError| Error::BadPass { reason: cause.to_string() };
         // This is not the buyer's fault, so return an error that makes its gateway try another supplier.
-        let nothing_sold = || Error::NoSupplier { why: "this gateway no longer sells the model".to_owned() };
+        let nothing_sold = || Error::NoSupplier { reason: "this gateway no longer sells the model".to_owned() };
         let member = self.member().filter(|member| member.is_selling()).ok_or_else(nothing_sold)?;
         let key = member.agreement().signing_key.as_deref().and_then(|key| PublicKey::parse(key).ok());
         let endpoint = member.market().endpoint.trim_end_matches('/');
@@ -79,7 +79,7 @@ impl BuyerRequest {
             ..TenantLimits::unlimited(Scope { kind: ScopeKind::Key, id: key_id }, pass.until_s)
         };
         let all_buyers = Scope { kind: ScopeKind::Team, id: derive_id("sold", &publication.pool) };
-        let version = member.began_s.saturating_add(member.agreement().version);
+        let version = member.started_s.saturating_add(member.agreement().version);
         let all_buyers = buyer_limits(limits, u64::from(publication.share_percent), all_buyers, version);
         Arc::new(Caller {
             key_id,
@@ -115,9 +115,9 @@ impl BuyerRequest {
         let request = header_text(headers, &REQUEST_ID_HEADER);
         let signed = header_text(headers, &SIGNATURE_HEADER);
         let (at_s, signature) = signed.split_once('.').unwrap_or_default();
-        let signed_request = Request { pass: &pass.id, id: request, body, at_s: at_s.parse().unwrap_or(0) };
+        let signed_request = Request { pass: &pass.id, id: request, body_hash: body, at_s: at_s.parse().unwrap_or(0) };
         let checked = pass.verify_request(&signed_request, signature, clock::wall_us() / 1_000_000);
-        checked.map_err(|cause| Error::BadPass { why: cause.to_string() })?;
+        checked.map_err(|cause| Error::BadPass { reason: cause.to_string() })?;
         let claim = Op::Claim {
             key: derive_id(&pass.id, request),
             node: NodeId(member.leader.group().identity().node_id),
@@ -127,14 +127,19 @@ impl BuyerRequest {
         };
         match member.leader.propose(vec![claim]).await.as_deref() {
             Ok([Outcome::Done]) => {}
-            Ok(_) => return Err(Error::BadPass { why: "this request ID has already been used".to_owned() }),
-            Err(_) => return Err(Error::KeysUndecided),
+            Ok(_) => return Err(Error::BadPass { reason: "this request ID has already been used".to_owned() }),
+            Err(_) => return Err(Error::IdempotencyUnavailable),
         }
         let sale = member.sales.start(&publication.pool.as_str().into());
         let proof = json!({ "body": body, "at_s": signed_request.at_s, "signature": signature });
         let ids = [request.to_owned(), pass.id.clone()];
-        let deal =
-            Deal::for_sale(&member.reports, ids, &pass.model.as_str().into(), pass.price, (proof, sale.ended.clone()));
+        let deal = Deal::for_sale(
+            &member.reports,
+            ids,
+            &pass.model.as_str().into(),
+            pass.price,
+            (proof, sale.preempted.clone()),
+        );
         Ok((deal, sale))
     }
 }

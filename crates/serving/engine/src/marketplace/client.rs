@@ -17,10 +17,10 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 pub(crate) enum MarketplaceError {
     /// The marketplace is unreachable or failing.
     #[error("the marketplace is unreachable: {0}")]
-    Away(String),
+    Unavailable(String),
     /// The marketplace rejected the request.
     #[error("the marketplace rejected the request: {0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// An HTTP client for the marketplace.
@@ -89,14 +89,14 @@ impl MarketplaceClient {
         if let Some(body) = body {
             request = request.json(body);
         }
-        let unavailable = |error: reqwest::Error| MarketplaceError::Away(net::root_cause(&error.without_url()));
+        let unavailable = |error: reqwest::Error| MarketplaceError::Unavailable(net::root_cause(&error.without_url()));
         let mut response = request.send().await.map_err(unavailable)?;
         let status = response.status();
         let mut read = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(unavailable)? {
             read.extend_from_slice(&chunk);
             if read.len() > RESPONSE_BYTES_MAX {
-                return Err(MarketplaceError::Away("the response is too large".to_owned()));
+                return Err(MarketplaceError::Unavailable("the response is too large".to_owned()));
             }
         }
         let parsed: Value = serde_json::from_slice(&read).unwrap_or_default();
@@ -107,8 +107,8 @@ impl MarketplaceClient {
         };
         match status.as_u16() {
             200..=299 => Ok(parsed),
-            400..=499 if status.as_u16() != 429 => Err(MarketplaceError::Refused(message())),
-            _ => Err(MarketplaceError::Away(message())),
+            400..=499 if status.as_u16() != 429 => Err(MarketplaceError::Rejected(message())),
+            _ => Err(MarketplaceError::Unavailable(message())),
         }
     }
 }

@@ -36,10 +36,10 @@ struct Terms {
 #[derive(Debug)]
 enum Side {
     /// The buyer, which signs a receipt for the tokens it received and adds their cost to `spent`.
-    Buyer { signing: Arc<SigningKey>, spent: Arc<AtomicU64> },
+    Buyer { signing_key: Arc<SigningKey>, spent: Arc<AtomicU64> },
     /// The supplier, which keeps proof of the request in `request_proof`. `preempted` is canceled if the supplier
     /// reclaims the capacity.
-    Supplier { asked: Value, ended: CancellationToken },
+    Supplier { request_proof: Value, preempted: CancellationToken },
 }
 
 impl Deal {
@@ -49,7 +49,7 @@ impl Deal {
         [request, pass]: [String; 2],
         supplier: &Supplier,
     ) -> Self {
-        let side = Side::Buyer { signing: signing.clone(), spent: supplier.spent.clone() };
+        let side = Side::Buyer { signing_key: signing.clone(), spent: supplier.spent.clone() };
         Self::new(reports, [request, pass], &supplier.model, supplier.price, side)
     }
 
@@ -60,7 +60,7 @@ impl Deal {
         price: Price,
         (request_proof, preempted): (Value, CancellationToken),
     ) -> Self {
-        Self::new(reports, [request, pass], model, price, Side::Supplier { asked: request_proof, ended: preempted })
+        Self::new(reports, [request, pass], model, price, Side::Supplier { request_proof, preempted })
     }
 
     fn new(reports: &Reports, [request, pass]: [String; 2], model: &Arc<str>, price: Price, side: Side) -> Self {
@@ -90,14 +90,14 @@ impl Deal {
             row["cut"] = true.into();
         }
         let written = match side {
-            Side::Buyer { signing, spent } => {
+            Side::Buyer { signing_key: signing, spent } => {
                 spent.fetch_add(price.total(price.cost(tokens)), Ordering::Relaxed);
                 row["receipt"] = sign_receipt(signing, request, pass, tokens).into();
                 reports.enqueue("buyer", &row)
             }
             // A preempted response is not billed.
-            Side::Supplier { ended, .. } if ended.is_cancelled() => return,
-            Side::Supplier { asked, .. } => {
+            Side::Supplier { preempted: ended, .. } if ended.is_cancelled() => return,
+            Side::Supplier { request_proof: asked, .. } => {
                 row["asked"] = asked.clone();
                 reports.enqueue("supplier", &row)
             }
@@ -124,6 +124,6 @@ impl Deal {
 
     /// Returns whether this gateway, as the supplier, reclaimed the capacity that the response was using.
     pub fn was_preempted(&self) -> bool {
-        matches!(&self.0.side, Side::Supplier { ended, .. } if ended.is_cancelled())
+        matches!(&self.0.side, Side::Supplier { preempted: ended, .. } if ended.is_cancelled())
     }
 }

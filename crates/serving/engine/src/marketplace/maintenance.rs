@@ -65,7 +65,7 @@ impl Marketplace {
                 if is_due(&mut next_poll, POLL_INTERVAL) {
                     member.reload_agreement().await;
                     if member.is_buying() {
-                        member.supply.check_health().await;
+                        member.supplier_cache.check_health().await;
                     }
                 }
                 let takes_part = !member.market().offline_mode && (member.is_buying() || member.is_selling());
@@ -123,7 +123,7 @@ impl Member {
     pub(super) async fn ensure_key_registered(&self) {
         if !self.market().offline_mode
             && (self.is_buying() || self.is_selling())
-            && !self.is_introduced.load(Ordering::Relaxed)
+            && !self.is_key_registered.load(Ordering::Relaxed)
         {
             // The background job retries on its next iteration.
             let _ = self.register_key().await;
@@ -134,26 +134,26 @@ impl Member {
         let signing = self.signing_key().ok_or("the cluster has no ID yet")?;
         let body = json!({ "public_key": signing.public_key().to_string() });
         self.request(Method::PUT, "/users/me/gateway-key", Some(&body)).await?;
-        self.is_introduced.store(true, Ordering::Relaxed);
+        self.is_key_registered.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Sends pending usage reports. On the leader, also sends the signing key, the listings and the heartbeat.
     async fn send_updates(&self, next_heartbeat: &mut Duration) -> Result<(), String> {
         // Reports go first, so that responses are paid for even if publishing fails.
-        while self.reports.send_pending(&self.service).await? > 0 {}
+        while self.reports.send_pending(&self.client).await? > 0 {}
         if !self.leader.group().leadership().borrow().is_leader {
             return Ok(());
         }
-        if !self.is_introduced.load(Ordering::Relaxed) {
+        if !self.is_key_registered.load(Ordering::Relaxed) {
             self.register_key().await?;
         }
         self.publish().await?;
         if self.is_selling() && is_due(next_heartbeat, HEARTBEAT_INTERVAL) {
             let here = json!({ "endpoint": self.market().endpoint });
-            match self.service.request(Method::POST, "/services/alive", Some(&here)).await {
+            match self.client.request(Method::POST, "/services/alive", Some(&here)).await {
                 // Older marketplace versions reject heartbeats.
-                Ok(_) | Err(MarketplaceError::Refused(_)) => {}
+                Ok(_) | Err(MarketplaceError::Rejected(_)) => {}
                 Err(cause) => return Err(cause.to_string()),
             }
         }
@@ -162,7 +162,7 @@ impl Member {
 
     /// Reports supplier performance on a best-effort basis.
     async fn send_health(&self) {
-        for health in self.supply.take_health() {
+        for health in self.supplier_cache.take_health() {
             if let Err(cause) = self.request(Method::POST, "/v1/marketplace/health", Some(&health)).await {
                 tracing::debug!(cause, "failed to report a supplier's performance to the marketplace");
             }
@@ -170,7 +170,7 @@ impl Member {
     }
 
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        self.service.request(method, path, body).await.map_err(|cause: MarketplaceError| cause.to_string())
+        self.client.request(method, path, body).await.map_err(|cause: MarketplaceError| cause.to_string())
     }
 
     /// Synchronizes the marketplace's listings with the current publications.
@@ -196,9 +196,9 @@ impl Member {
         let mut signing_key = agreement.signing_key.clone();
         for (pool, gone) in agreement.listed.iter().filter(|(_, listed)| !is_listed(listed)) {
             if !wanted.contains_key(pool) || gone.endpoint != endpoint {
-                match self.service.request(Method::DELETE, &format!("/services/{}", gone.id), None).await {
+                match self.client.request(Method::DELETE, &format!("/services/{}", gone.id), None).await {
                     // The listing may already have been deleted.
-                    Ok(_) | Err(MarketplaceError::Refused(_)) => {}
+                    Ok(_) | Err(MarketplaceError::Rejected(_)) => {}
                     Err(cause) => return Err(cause.to_string()),
                 }
             }

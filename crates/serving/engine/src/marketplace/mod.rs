@@ -80,24 +80,24 @@ struct Member {
     config: Config,
     identity: Identity,
     leader: Leader,
-    service: MarketplaceClient,
-    supply: SupplierCache,
+    client: MarketplaceClient,
+    supplier_cache: SupplierCache,
     reports: Reports,
     sales: Sales,
     is_selling: Arc<AtomicBool>,
     /// The time until which no node is assumed to have a sale to preempt for a local request. The task that queries the
     /// other nodes holds the lock.
-    empty_until: tokio::sync::Mutex<Duration>,
+    no_sales_until: tokio::sync::Mutex<Duration>,
     agreement: RwLock<Arc<Agreement>>,
     /// The secret from which the signing key is derived, together with the cluster ID. It is the same on all nodes.
     secret: String,
     api_key: String,
-    signing: OnceLock<Arc<SigningKey>>,
+    signing_key: OnceLock<Arc<SigningKey>>,
     /// Whether the public signing key has been registered with the marketplace.
-    is_introduced: AtomicBool,
+    is_key_registered: AtomicBool,
     /// The start time in Unix seconds. Limits that only this module creates use it in their version, so they supersede
     /// the limits of earlier runs.
-    began_s: u64,
+    started_s: u64,
 }
 
 /// The signed headers and the deal for an upstream request to a supplier.
@@ -157,23 +157,23 @@ impl Marketplace {
         std::fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         let before = self.member();
         let member = Member {
-            supply: SupplierCache::open(service.clone(), market, folder.join("found.json")),
+            supplier_cache: SupplierCache::open(service.clone(), market, folder.join("found.json")),
             reports: before
                 .as_ref()
                 .map_or_else(|| Reports::open(folder.join("reports")), |member| member.reports.clone()),
             config: config.clone(),
             identity: identity.clone(),
             leader: leader.clone(),
-            service,
+            client: service,
             sales: before.as_ref().map_or_else(Sales::default, |member| member.sales.clone()),
             is_selling: self.0.is_selling.clone(),
-            empty_until: tokio::sync::Mutex::default(),
+            no_sales_until: tokio::sync::Mutex::default(),
             agreement: RwLock::new(before.map_or_else(Arc::default, |member| member.agreement())),
             secret: secret.to_owned(),
             api_key: api_key.to_owned(),
-            signing: OnceLock::new(),
-            is_introduced: AtomicBool::new(false),
-            began_s: clock::wall_us() / 1_000_000,
+            signing_key: OnceLock::new(),
+            is_key_registered: AtomicBool::new(false),
+            started_s: clock::wall_us() / 1_000_000,
         };
         *self.0.member.write() = Some(Arc::new(member));
         Ok(())
@@ -222,9 +222,9 @@ impl Marketplace {
     ///
     /// Returns [`Error::NoSupplier`] if the marketplace is disabled or discovery fails.
     pub async fn suppliers(&self, model: &Arc<str>, caller: &Caller) -> Result<Vec<Arc<Target>>, Error> {
-        let none = |reason: String| Error::NoSupplier { why: reason };
+        let none = |reason: String| Error::NoSupplier { reason };
         let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
-        let (found, _) = member.supply.get(model).await.map_err(|cause| none(cause.to_string()))?;
+        let (found, _) = member.supplier_cache.get(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
         let may_reach = |target: &Arc<Target>| {
             let supplier = target.supplier.as_ref();
@@ -240,7 +240,7 @@ impl Marketplace {
         let requests_per_day = member.config.provider.marketplace.free_tier_limit;
         let limits = Limits { time_zone: ZoneName::parse("UTC").unwrap_or_default(), ..Limits::default() };
         let limits = limits.with_quota(QuotaWindow::Day.requests(), requests_per_day);
-        (requests_per_day > 0).then(|| limits.tenant(FREE_TIER, member.began_s))
+        (requests_per_day > 0).then(|| limits.tenant(FREE_TIER, member.started_s))
     }
 
     /// Signs a request for a supplier.
@@ -251,16 +251,17 @@ impl Marketplace {
         let pass = supplier.pass();
         let at_s = clock::wall_us() / 1_000_000;
         let body = hex::encode(Sha256::digest(body));
-        let long_lived = pass.lasting.as_ref().filter(|_| pass.until_s <= at_s);
-        let signed_pass = long_lived.unwrap_or(&pass.sealed);
-        let header_values = Request { pass: &pass.id, id: request, body: &body, at_s }.headers(signed_pass, &signing);
+        let long_lived = pass.long_lived.as_ref().filter(|_| pass.until_s <= at_s);
+        let signed_pass = long_lived.unwrap_or(&pass.signed);
+        let header_values =
+            Request { pass: &pass.id, id: request, body_hash: &body, at_s }.headers(signed_pass, &signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
         let [Some(pass_header), Some(id), Some(signature)] = header_values.map(header) else { return None };
         let headers = [pass_header, id, signature];
         let ids = [request.to_owned(), pass.id.clone()];
         let deal = Deal::for_purchase(&member.reports, &signing, ids, supplier);
         if supplier.needs_renewal() {
-            let supply = member.supply.clone();
+            let supply = member.supplier_cache.clone();
             let model = supplier.model.clone();
             tokio::spawn(async move { supply.renew_passes(&model).await });
         }
@@ -270,7 +271,7 @@ impl Marketplace {
     /// Renews the passes for a model after a supplier rejected a pass as exhausted.
     pub async fn renew_passes(&self, model: &Arc<str>) {
         if let Some(member) = self.member() {
-            member.supply.renew_passes(model).await;
+            member.supplier_cache.renew_passes(model).await;
         }
     }
 
@@ -339,7 +340,7 @@ impl Marketplace {
     /// Returns an error if buying is disabled or discovery fails.
     pub async fn list_suppliers(&self, model: &str) -> Result<Vec<Value>, AccountError> {
         let member = self.member().filter(|member| member.is_buying()).ok_or(AccountError::BuyingDisabled)?;
-        let (found, _) = member.supply.get(&model.into()).await.map_err(AccountError::from_request)?;
+        let (found, _) = member.supplier_cache.get(&model.into()).await.map_err(AccountError::from_request)?;
         Ok(supplier_cache::to_json(&found))
     }
 
@@ -353,9 +354,8 @@ impl Marketplace {
         if !member.is_buying() && !member.is_selling() {
             return Err(AccountError::TermsNotAccepted);
         }
-        let ask = async |path: &str| {
-            member.service.request(Method::GET, path, None).await.map_err(AccountError::from_request)
-        };
+        let ask =
+            async |path: &str| member.client.request(Method::GET, path, None).await.map_err(AccountError::from_request);
         let account = ask("/users/me").await?;
         let summary = ask("/usage/summary").await?;
         Ok(json!({ "account": account, "summary": summary["summary"] }))
@@ -424,13 +424,13 @@ impl Member {
     /// Returns this cluster's signing key. It is derived from the cluster ID and the account secret, a combination that
     /// no other party has.
     fn signing_key(&self) -> Option<Arc<SigningKey>> {
-        if let Some(signing) = self.signing.get() {
+        if let Some(signing) = self.signing_key.get() {
             return Some(signing.clone());
         }
         let cluster = self.leader.group().cluster_id()?;
         let seed = Sha256::new().chain_update(b"gateway of a marketplace").chain_update(cluster);
         let seed = seed.chain_update(&self.secret);
-        Some(self.signing.get_or_init(|| Arc::new(SigningKey::from_seed(&seed.finalize().into()))).clone())
+        Some(self.signing_key.get_or_init(|| Arc::new(SigningKey::from_seed(&seed.finalize().into()))).clone())
     }
 }
 

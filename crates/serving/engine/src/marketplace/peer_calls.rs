@@ -34,19 +34,19 @@ impl PreemptionCall {
 
     /// Parses a request. Returns `None` if `message` is not a preemption request.
     pub fn parse(message: &SettingsMessage) -> Option<Self> {
-        let setting = message.given.first().filter(|setting| setting.name == Self::NAME)?;
+        let setting = message.updates.first().filter(|setting| setting.name == Self::NAME)?;
         Some(Self { pool: String::from_utf8_lossy(&setting.body).into_owned() })
     }
 
     pub(super) fn request(&self) -> SettingsMessage {
         let body = self.pool.as_bytes().to_vec();
         let setting = Setting { name: Self::NAME.to_owned(), version: Version::default(), body };
-        SettingsMessage { given: vec![setting], known: Vec::new() }
+        SettingsMessage { updates: vec![setting], known: Vec::new() }
     }
 
     pub(super) fn response(has_preempted: bool) -> SettingsMessage {
-        let done = KnownSetting { name: Self::NAME.to_owned(), version: Version::default(), is_overruled: false };
-        SettingsMessage { given: Vec::new(), known: has_preempted.then_some(done).into_iter().collect() }
+        let done = KnownSetting { name: Self::NAME.to_owned(), version: Version::default(), is_overridden: false };
+        SettingsMessage { updates: Vec::new(), known: has_preempted.then_some(done).into_iter().collect() }
     }
 
     /// Returns whether the node that sent `response` has preempted a sold response.
@@ -62,8 +62,8 @@ mod tests {
     const VERSION: Version = Version { number: 0, node: 0 };
 
     fn known(name: &str) -> SettingsMessage {
-        let known = KnownSetting { name: name.into(), version: VERSION, is_overruled: false };
-        SettingsMessage { given: Vec::new(), known: vec![known] }
+        let known = KnownSetting { name: name.into(), version: VERSION, is_overridden: false };
+        SettingsMessage { updates: Vec::new(), known: vec![known] }
     }
 
     #[test]
@@ -76,7 +76,7 @@ mod tests {
     fn the_preemption_call_keeps_its_released_name_and_envelopes() {
         let call = PreemptionCall { pool: "llama".into() };
         let given = vec![Setting { name: "marketplace/room".into(), version: VERSION, body: b"llama".to_vec() }];
-        let request = SettingsMessage { given, known: Vec::new() };
+        let request = SettingsMessage { updates: given, known: Vec::new() };
         assert_eq!(call.request(), request);
         assert_eq!(PreemptionCall::parse(&request), Some(call));
         for (has_preempted, response) in [(true, known("marketplace/room")), (false, SettingsMessage::default())] {

@@ -20,7 +20,7 @@ impl Marketplace {
             return;
         }
         // Concurrent callers wait on this lock and reuse a negative result for a while.
-        let mut empty_until = member.empty_until.lock().await;
+        let mut empty_until = member.no_sales_until.lock().await;
         if clock::boot() < *empty_until || !member.publications().any(|publication| publication.pool == pool) {
             return;
         }

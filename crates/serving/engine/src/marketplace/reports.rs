@@ -34,7 +34,7 @@ struct PendingReport {
 struct Inner {
     folder: PathBuf,
     /// Whether there may be report files to send.
-    is_waiting: AtomicBool,
+    has_pending_files: AtomicBool,
     /// The rows that are waiting to be written, oldest first.
     queue: Mutex<VecDeque<PendingReport>>,
     /// Held by the thread that writes the queue.
@@ -53,7 +53,7 @@ impl Inner {
             let Some((path, row)) = next else { return Ok(()) };
             std::fs::create_dir_all(&self.folder)?;
             AtomicFile::new(&path, Durability::Unsynced).write(row)?;
-            self.is_waiting.store(true, Ordering::Release);
+            self.has_pending_files.store(true, Ordering::Release);
             if let Some(row) = self.queue.lock().pop_front() {
                 let _ = row.written.send(());
             }
@@ -65,7 +65,7 @@ impl Reports {
     pub(super) fn open(folder: PathBuf) -> Self {
         Self(Arc::new(Inner {
             folder,
-            is_waiting: AtomicBool::new(true),
+            has_pending_files: AtomicBool::new(true),
             queue: Mutex::default(),
             writer: Mutex::default(),
             is_write_due: AtomicBool::new(false),
@@ -109,7 +109,7 @@ impl Reports {
 
     /// Sends a batch of pending reports. Returns the number of rows that the marketplace acknowledged.
     pub(super) async fn send_pending(&self, service: &MarketplaceClient) -> Result<usize, String> {
-        if !self.0.is_waiting.swap(false, Ordering::AcqRel) {
+        if !self.0.has_pending_files.swap(false, Ordering::AcqRel) {
             return Ok(0);
         }
         let folder = self.0.folder.clone();
@@ -122,7 +122,7 @@ impl Reports {
         };
         // More reports may be pending, or this batch may need a retry.
         if sent != Ok(0) {
-            self.0.is_waiting.store(true, Ordering::Release);
+            self.0.has_pending_files.store(true, Ordering::Release);
         }
         sent
     }

@@ -21,7 +21,7 @@ struct Inner {
 #[derive(Debug)]
 struct Sale {
     pool: Arc<str>,
-    ended: CancellationToken,
+    preempted: CancellationToken,
 }
 
 /// A guard that registers a response as running for a buyer until it is dropped.
@@ -30,23 +30,23 @@ pub struct RunningSale {
     sales: Sales,
     number: u64,
     /// A token that is canceled when the sale is preempted.
-    pub ended: CancellationToken,
+    pub preempted: CancellationToken,
 }
 
 impl Sales {
     pub(super) fn start(&self, pool: &Arc<str>) -> RunningSale {
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
         let preempted = CancellationToken::new();
-        let sale = Sale { pool: pool.clone(), ended: preempted.clone() };
+        let sale = Sale { pool: pool.clone(), preempted: preempted.clone() };
         self.0.running.lock().insert(number, sale);
-        RunningSale { sales: self.clone(), number, ended: preempted }
+        RunningSale { sales: self.clone(), number, preempted }
     }
 
     /// Preempts the newest sale in `pool`. Returns `false` if there is none.
     pub(super) fn preempt_newest(&self, pool: &str) -> bool {
         let running = self.0.running.lock();
-        let newest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
-        newest.inspect(|sale| sale.ended.cancel()).is_some()
+        let newest = running.values().rfind(|sale| *sale.pool == *pool && !sale.preempted.is_cancelled());
+        newest.inspect(|sale| sale.preempted.cancel()).is_some()
     }
 }
 
@@ -67,9 +67,9 @@ mod tests {
         let old = sales.start(&a);
         let young = sales.start(&a);
         let other = sales.start(&b);
-        assert!(sales.preempt_newest("a") && young.ended.is_cancelled() && !old.ended.is_cancelled());
-        assert!(sales.preempt_newest("a") && old.ended.is_cancelled());
-        assert!(!sales.preempt_newest("a") && !other.ended.is_cancelled());
+        assert!(sales.preempt_newest("a") && young.preempted.is_cancelled() && !old.preempted.is_cancelled());
+        assert!(sales.preempt_newest("a") && old.preempted.is_cancelled());
+        assert!(!sales.preempt_newest("a") && !other.preempted.is_cancelled());
         drop((old, young, other));
         assert!(sales.0.running.lock().is_empty());
     }

@@ -70,7 +70,7 @@ struct CachedSuppliers {
     at_us: u64,
     suppliers: Vec<Arc<Target>>,
     /// The time and cause of the last discovery failure, if the last attempt failed.
-    failed: Option<(u64, MarketplaceError)>,
+    last_failure: Option<(u64, MarketplaceError)>,
 }
 
 /// The cache of discovered suppliers. Clones share the same cache.
@@ -79,18 +79,18 @@ pub(super) struct SupplierCache(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    service: MarketplaceClient,
+    client: MarketplaceClient,
     config: gateway_config::Marketplace,
     mode: MarketplaceMode,
     is_offline: bool,
     /// The error from the last marketplace health check, if it failed.
-    away: Mutex<Option<MarketplaceError>>,
+    health_error: Mutex<Option<MarketplaceError>>,
     /// The file that persists discovery results across restarts, if the mode requires that.
     file: Option<PathBuf>,
-    said: Mutex<BTreeMap<String, DiscoveryResponse>>,
-    known: Mutex<HashMap<Arc<str>, CachedSuppliers>>,
+    responses: Mutex<BTreeMap<String, DiscoveryResponse>>,
+    cached: Mutex<HashMap<Arc<str>, CachedSuppliers>>,
     /// The lock held during discovery, so that concurrent callers wait for the same result.
-    asking: tokio::sync::Mutex<()>,
+    discovery_lock: tokio::sync::Mutex<()>,
 }
 
 impl SupplierCache {
@@ -105,18 +105,18 @@ impl SupplierCache {
         };
         let known = discovery.iter().map(|(model, discovery)| {
             let suppliers = suppliers(&discovery.providers, &[]);
-            (Arc::from(model.as_str()), CachedSuppliers { at_us: discovery.at_us, suppliers, failed: None })
+            (Arc::from(model.as_str()), CachedSuppliers { at_us: discovery.at_us, suppliers, last_failure: None })
         });
         Self(Arc::new(Inner {
-            service,
+            client: service,
             config: config.clone(),
-            away: Mutex::default(),
+            health_error: Mutex::default(),
             mode: config.degradation_mode,
             is_offline: config.offline_mode,
             file: is_persistent.then_some(file),
-            known: Mutex::new(known.collect()),
-            said: Mutex::new(discovery),
-            asking: tokio::sync::Mutex::default(),
+            cached: Mutex::new(known.collect()),
+            responses: Mutex::new(discovery),
+            discovery_lock: tokio::sync::Mutex::default(),
         }))
     }
 
@@ -133,7 +133,7 @@ impl SupplierCache {
             return Ok((if age < STALE_US_MAX { known.suppliers } else { Vec::new() }, true));
         }
         if self.0.mode == MarketplaceMode::FailClosed
-            && let Some(cause) = self.0.away.lock().clone()
+            && let Some(cause) = self.0.health_error.lock().clone()
         {
             return Err(cause);
         }
@@ -143,11 +143,11 @@ impl SupplierCache {
                 let model = model.clone();
                 tokio::spawn(async move { supply.discover(&model, REFRESH_AFTER_US).await });
             }
-            return Ok((known.suppliers, known.failed.is_some()));
+            return Ok((known.suppliers, known.last_failure.is_some()));
         }
         match self.discover(model, CACHE_TTL_US).await {
             Ok(suppliers) => Ok((suppliers, false)),
-            Err(MarketplaceError::Away(_)) if self.0.mode == MarketplaceMode::Cached && age < STALE_US_MAX => {
+            Err(MarketplaceError::Unavailable(_)) if self.0.mode == MarketplaceMode::Cached && age < STALE_US_MAX => {
                 Ok((known.suppliers, true))
             }
             Err(cause) => Err(cause),
@@ -158,8 +158,8 @@ impl SupplierCache {
     /// unavailable.
     pub(super) async fn check_health(&self) {
         if self.0.mode == MarketplaceMode::FailClosed && !self.0.is_offline {
-            let response = self.0.service.request(Method::GET, "/health", None).await;
-            *self.0.away.lock() = response.err();
+            let response = self.0.client.request(Method::GET, "/health", None).await;
+            *self.0.health_error.lock() = response.err();
         }
     }
 
@@ -174,7 +174,7 @@ impl SupplierCache {
     /// Returns and resets each supplier's request statistics, in the format of the marketplace's health reports.
     pub(super) fn take_health(&self) -> Vec<Value> {
         let known: Vec<Arc<Target>> =
-            self.0.known.lock().values().flat_map(|known| known.suppliers.iter().cloned()).collect();
+            self.0.cached.lock().values().flat_map(|known| known.suppliers.iter().cloned()).collect();
         let health = known.iter().filter_map(|target| {
             let supplier = target.supplier.as_ref()?;
             let calls = supplier.take_calls();
@@ -188,19 +188,19 @@ impl SupplierCache {
     }
 
     fn cached_entry(&self, model: &str) -> CachedSuppliers {
-        self.0.known.lock().get(model).cloned().unwrap_or_default()
+        self.0.cached.lock().get(model).cloned().unwrap_or_default()
     }
 
     /// Queries the marketplace for a model's suppliers, unless another task has refreshed them in the meantime.
     async fn discover(&self, model: &Arc<str>, fresh_us: u64) -> Result<Vec<Arc<Target>>, MarketplaceError> {
-        let _one = self.0.asking.lock().await;
+        let _one = self.0.discovery_lock.lock().await;
         let known = self.cached_entry(model);
         let now = clock::wall_us();
         if known.at_us > 0 && now.saturating_sub(known.at_us) < result_ttl_us(&known.suppliers, fresh_us) {
             return Ok(known.suppliers);
         }
         if let Some((at_us, cause)) =
-            known.failed.clone().filter(|(at_us, _)| now.saturating_sub(*at_us) < RETRY_DELAY_US)
+            known.last_failure.clone().filter(|(at_us, _)| now.saturating_sub(*at_us) < RETRY_DELAY_US)
         {
             tracing::debug!(
                 at_us,
@@ -211,23 +211,23 @@ impl SupplierCache {
         }
         // The terms that the operator accepted allow sending only these fields.
         let query = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
-        let response = self.0.service.request(Method::POST, "/v1/marketplace/discover", Some(&query)).await;
+        let response = self.0.client.request(Method::POST, "/v1/marketplace/discover", Some(&query)).await;
         let read = response.and_then(|mut discovery| {
             let providers = serde_json::from_value::<Vec<DiscoveredSupplier>>(discovery["providers"].take());
-            providers.map_err(|error| MarketplaceError::Away(format!("the response cannot be parsed: {error}")))
+            providers.map_err(|error| MarketplaceError::Unavailable(format!("the response cannot be parsed: {error}")))
         });
         match read {
             Ok(mut providers) => {
                 providers.retain(|provider| self.0.config.allows_region(&provider.region));
                 let suppliers = suppliers(&providers, &known.suppliers);
                 self.store(model, DiscoveryResponse { at_us: now, providers }).await;
-                let found = CachedSuppliers { at_us: now, suppliers: suppliers.clone(), failed: None };
-                self.0.known.lock().insert(model.clone(), found);
+                let found = CachedSuppliers { at_us: now, suppliers: suppliers.clone(), last_failure: None };
+                self.0.cached.lock().insert(model.clone(), found);
                 Ok(suppliers)
             }
             Err(cause) => {
                 tracing::warn!(model = &**model, %cause, "supplier discovery failed");
-                self.0.known.lock().entry(model.clone()).or_default().failed = Some((now, cause.clone()));
+                self.0.cached.lock().entry(model.clone()).or_default().last_failure = Some((now, cause.clone()));
                 Err(cause)
             }
         }
@@ -238,7 +238,7 @@ impl SupplierCache {
         let inner = self.0.clone();
         let model = model.to_owned();
         jobs::blocking::run(move || {
-            let mut all = inner.said.lock();
+            let mut all = inner.responses.lock();
             all.insert(model, discovery);
             let written = serde_json::to_vec(&*all).map_err(std::io::Error::other);
             if let Err(error) = written.and_then(|bytes| private_file::write(&file, &bytes)) {
@@ -266,9 +266,9 @@ fn target(provider: &DiscoveredSupplier, before: &[Arc<Target>]) -> Option<Arc<T
     let pass = HeldPass {
         id,
         until_s,
-        left: provider.left_nano_usd,
-        sealed: provider.pass.clone(),
-        lasting: provider.lasting_pass.clone(),
+        remaining_nano_usd: provider.left_nano_usd,
+        signed: provider.pass.clone(),
+        long_lived: provider.lasting_pass.clone(),
     };
     let is_same = |supplier: &Supplier| *supplier.endpoint == *provider.endpoint && supplier.price == price;
     let region = provider.region.trim().to_ascii_lowercase();

@@ -13,7 +13,7 @@ pub fn write(out: &mut Vec<u8>, pools: &Pools, circuits: &Circuits) {
     let pools = pools.all();
     let mut sums: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for target in pools.iter().flat_map(|pool| &pool.targets) {
-        for (outcome, count) in target.calls.counts() {
+        for (outcome, count) in target.outcomes.counts() {
             *sums.entry((&target.name, outcome)).or_default() += count;
         }
     }
@@ -24,7 +24,7 @@ pub fn write(out: &mut Vec<u8>, pools: &Pools, circuits: &Circuits) {
     }
     let mut causes: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for target in pools.iter().flat_map(|pool| &pool.targets) {
-        for (cause, count) in target.faults.counts().filter(|(_, count)| *count > 0) {
+        for (cause, count) in target.failures.counts().filter(|(_, count)| *count > 0) {
             *causes.entry((&target.name, cause)).or_default() += count;
         }
     }

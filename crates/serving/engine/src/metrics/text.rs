@@ -12,22 +12,22 @@ pub(crate) struct Family<'a> {
     name: &'static str,
     help: &'static str,
     kind: &'static str,
-    began: bool,
+    is_header_written: bool,
 }
 
 impl<'a> Family<'a> {
     pub(crate) fn gauge(out: &'a mut Vec<u8>, name: &'static str, help: &'static str) -> Self {
-        Self { out, name, help, kind: "gauge", began: false }
+        Self { out, name, help, kind: "gauge", is_header_written: false }
     }
 
     pub(crate) fn counter(out: &'a mut Vec<u8>, name: &'static str, help: &'static str) -> Self {
-        Self { out, name, help, kind: "counter", began: false }
+        Self { out, name, help, kind: "counter", is_header_written: false }
     }
 
     /// Writes one series.
     pub(crate) fn write_series(&mut self, labels: &[(&str, &str)], value: impl Display) {
         let Self { name, help, kind, .. } = *self;
-        if !std::mem::replace(&mut self.began, true) {
+        if !std::mem::replace(&mut self.is_header_written, true) {
             self.append(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
         }
         self.out.extend_from_slice(name.as_bytes());

@@ -29,12 +29,12 @@ pub(super) type DiscoveredAddresses = BTreeMap<Arc<str>, bool>;
 pub(super) struct ReplicaFinder {
     config: Arc<Replicas>,
     base: Url,
-    of_kubernetes: Option<reqwest::Client>,
+    kubernetes_client: Option<reqwest::Client>,
 }
 
 impl ReplicaFinder {
     pub(super) fn new(config: Arc<Replicas>, base: Url) -> Self {
-        Self { config, base, of_kubernetes: None }
+        Self { config, base, kubernetes_client: None }
     }
 
     /// Returns the current replica addresses, or the reason that discovery failed.
@@ -61,7 +61,7 @@ impl ReplicaFinder {
     async fn fetch_endpoint_slices(&mut self) -> Result<Value, String> {
         let (namespace, name) = self.config.service().ok_or("`service` must have the form NAMESPACE/NAME")?;
         let dir = Path::new(&self.config.kubernetes_dir);
-        let client = match self.of_kubernetes.take() {
+        let client = match self.kubernetes_client.take() {
             Some(client) => client,
             None => {
                 let pem = tokio::fs::read(dir.join("ca.crt")).await.unwrap_or_default();
@@ -82,7 +82,7 @@ impl ReplicaFinder {
             .send()
             .await
             .map_err(|_| "cannot connect to the Kubernetes API; check `kubernetes_url` and `ca.crt`")?;
-        self.of_kubernetes = Some(client);
+        self.kubernetes_client = Some(client);
         match response.status().as_u16() {
             200 => response
                 .json::<Value>()

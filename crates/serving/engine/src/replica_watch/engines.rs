@@ -24,7 +24,7 @@ pub(super) enum EngineError {
     #[error("the replica is not accepting connections")]
     Unreachable,
     #[error("the replica did not respond within 5 s")]
-    Late,
+    Timeout,
     #[error("the replica's {0} endpoint returned HTTP status {1}")]
     Status(&'static str, u16),
 }
@@ -92,7 +92,7 @@ impl Engine<'_> {
                 Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
             Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
         };
-        tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or(Err(EngineError::Late))
+        tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or(Err(EngineError::Timeout))
     }
 }
 

@@ -49,7 +49,7 @@ impl ResponseStore {
     ) -> Option<CacheLookup> {
         let key = std::array::from_fn(|at| name[at]);
         let request_hash = std::array::from_fn(|at| name[16 + at]);
-        let keyed = KeyedRequest { owner: owner(terms.scope), key, asked: request_hash };
+        let keyed = KeyedRequest { owner: owner(terms.scope), key, request_hash };
         let lookup = async {
             // Another request can claim the key between two steps, so try several times.
             for _ in 0..3 {
@@ -67,7 +67,7 @@ impl ResponseStore {
                     return None;
                 }
                 let ttl_us = terms.ttl_s.saturating_mul(1_000_000);
-                if let ClaimResult::AnswerRight(acquired) = self.claim_with_ttl(keyed, id, ttl_us).await.ok()? {
+                if let ClaimResult::Acquired(acquired) = self.claim_with_ttl(keyed, id, ttl_us).await.ok()? {
                     return Some(CacheLookup::Miss(acquired));
                 }
             }
@@ -87,17 +87,18 @@ impl ResponseStore {
 
     /// Returns the maximum time that a response stays on disk, in seconds.
     pub fn retention_s(&self) -> u64 {
-        self.hours.saturating_mul(3_600)
+        self.retention_hours.saturating_mul(3_600)
     }
 
     /// Returns the number and total size in bytes of this node's responses in a cache.
     pub fn cache_size(&self, scope: Scope) -> (u64, u64) {
-        self.room.owner_usage(owner(scope))
+        self.disk_space.owner_usage(owner(scope))
     }
 
     /// Deletes a cache's responses from this node's disk.
     pub async fn remove_cached(&self, scope: Scope) {
-        let paths: Vec<_> = self.room.remove_owner(owner(scope)).into_iter().map(|name| self.path(name)).collect();
+        let paths: Vec<_> =
+            self.disk_space.remove_owner(owner(scope)).into_iter().map(|name| self.path(name)).collect();
         // A file that cannot be deleted is never read again, and is removed with its hour's directory.
         let _ = tokio::task::spawn_blocking(move || remove(&paths)).await;
     }

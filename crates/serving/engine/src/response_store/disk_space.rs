@@ -23,8 +23,8 @@ pub(super) type ResponseFileId = [u8; 16];
 /// The disk usage of the stored responses.
 #[derive(Debug)]
 pub(super) struct DiskSpace {
-    most: u64,
-    held: Mutex<StoredSize>,
+    capacity_bytes: u64,
+    usage: Mutex<StoredSize>,
 }
 
 #[derive(Debug, Default)]
@@ -37,25 +37,25 @@ struct StoredSize {
 struct OwnedFiles {
     total: u64,
     /// The size of each response, oldest first.
-    answers: BTreeMap<ResponseFileId, u64>,
+    responses: BTreeMap<ResponseFileId, u64>,
 }
 
 impl DiskSpace {
     /// Creates a tracker with a capacity of `capacity_bytes` bytes.
     pub(super) fn new(capacity_bytes: u64) -> Self {
-        Self { most: capacity_bytes, held: Mutex::default() }
+        Self { capacity_bytes, usage: Mutex::default() }
     }
 
     /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
     /// overall. Returns `None` if the response does not fit even after eviction.
     pub(super) fn allocate(&self, owner: Owner, name: ResponseFileId, bytes: u64) -> Option<Vec<ResponseFileId>> {
         let size = bytes.div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
-        let mut usage = self.held.lock();
+        let mut usage = self.usage.lock();
         let mut removed = Vec::new();
         loop {
             let owner_bytes = usage.owners.get(&owner).map_or(0, |owned| owned.total);
-            let evicted_owner = match bytes_to_free(owner_bytes, usage.total, size, self.most)? {
-                0 if usage.total + size <= self.most - reserve(self.most) => break,
+            let evicted_owner = match bytes_to_free(owner_bytes, usage.total, size, self.capacity_bytes)? {
+                0 if usage.total + size <= self.capacity_bytes - reserve(self.capacity_bytes) => break,
                 0 => usage.oldest_owner()?,
                 _ => owner,
             };
@@ -67,24 +67,24 @@ impl DiskSpace {
 
     /// Returns the number of an owner's responses and the space that they use.
     pub(super) fn owner_usage(&self, owner: Owner) -> (u64, u64) {
-        self.held.lock().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
+        self.usage.lock().owners.get(&owner).map_or((0, 0), |owned| (owned.responses.len() as u64, owned.total))
     }
 
     /// Stops tracking an owner's responses and returns their names.
     pub(super) fn remove_owner(&self, owner: Owner) -> Vec<ResponseFileId> {
-        let mut usage = self.held.lock();
+        let mut usage = self.usage.lock();
         let owned = usage.owners.remove(&owner).unwrap_or_default();
         usage.total -= owned.total;
-        owned.answers.into_keys().collect()
+        owned.responses.into_keys().collect()
     }
 
     /// Stops tracking the responses of all requests older than `name`.
     pub(super) fn remove_before(&self, name: ResponseFileId) {
-        let mut usage = self.held.lock();
+        let mut usage = self.usage.lock();
         let usage = &mut *usage;
         usage.owners.retain(|_, owned| {
-            let later = owned.answers.split_off(&name);
-            let removed: u64 = std::mem::replace(&mut owned.answers, later).values().sum();
+            let later = owned.responses.split_off(&name);
+            let removed: u64 = std::mem::replace(&mut owned.responses, later).values().sum();
             owned.total -= removed;
             usage.total -= removed;
             owned.total > 0
@@ -104,7 +104,7 @@ impl DiskSpace {
                 // A file that was deleted during the scan uses no space.
                 if let (true, Ok(about)) = (is_response, file.metadata()) {
                     let size = about.len().div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
-                    self.held.lock().add(owner(&file.path()).unwrap_or_default(), name, size);
+                    self.usage.lock().add(owner(&file.path()).unwrap_or_default(), name, size);
                 }
             }
         }
@@ -123,7 +123,7 @@ impl StoredSize {
     fn add(&mut self, owner: Owner, name: ResponseFileId, size: u64) {
         let owned = self.owners.entry(owner).or_default();
         // A response that was written during the directory scan is added twice.
-        if owned.answers.insert(name, size).is_none() {
+        if owned.responses.insert(name, size).is_none() {
             owned.total += size;
             self.total += size;
         }
@@ -131,16 +131,16 @@ impl StoredSize {
 
     /// Returns the owner of the oldest response.
     fn oldest_owner(&self) -> Option<Owner> {
-        let first = |(owner, owned): (&Owner, &OwnedFiles)| owned.answers.keys().next().map(|name| (*name, *owner));
+        let first = |(owner, owned): (&Owner, &OwnedFiles)| owned.responses.keys().next().map(|name| (*name, *owner));
         self.owners.iter().filter_map(first).min().map(|(_, owner)| owner)
     }
 
     fn remove_first(&mut self, owner: Owner) -> Option<ResponseFileId> {
         let owned = self.owners.get_mut(&owner)?;
-        let (name, size) = owned.answers.pop_first()?;
+        let (name, size) = owned.responses.pop_first()?;
         owned.total -= size;
         self.total -= size;
-        if owned.answers.is_empty() {
+        if owned.responses.is_empty() {
             self.owners.remove(&owner);
         }
         Some(name)
@@ -176,6 +176,6 @@ mod tests {
         assert_eq!(room.allocate([4; 16], name(9), 1), Some(vec![]));
         assert_eq!(room.allocate([5; 16], name(10), 1), Some(vec![name(1)]));
         room.remove_before(name(7));
-        assert_eq!(room.held.lock().total, 5 * BLOCK_BYTES);
+        assert_eq!(room.usage.lock().total, 5 * BLOCK_BYTES);
     }
 }

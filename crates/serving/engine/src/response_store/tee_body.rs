@@ -18,19 +18,19 @@ pub struct TeeBody {
     inner: Option<Body>,
     copy: Option<ResponseCopy>,
     /// The future that stores the response, and the last chunk, which is held back until the future completes.
-    held: Option<(BoxFuture<'static, ()>, Option<Bytes>)>,
+    pending_save: Option<(BoxFuture<'static, ()>, Option<Bytes>)>,
 }
 
 struct ResponseCopy {
-    right: ResponseClaim,
-    kept: SavedResponse,
+    claim: ResponseClaim,
+    response: SavedResponse,
     bytes: BytesMut,
 }
 
 impl ResponseCopy {
     /// Appends a chunk to the copy. Returns `false` if the copy would exceed the size limit.
     fn add(&mut self, data: &[u8]) -> bool {
-        let has_room = self.bytes.len() + data.len() <= self.right.bytes_max();
+        let has_room = self.bytes.len() + data.len() <= self.claim.bytes_max();
         if has_room {
             self.bytes.extend_from_slice(data);
         }
@@ -38,7 +38,7 @@ impl ResponseCopy {
     }
 
     async fn store(self) {
-        self.right.save(self.kept, &self.bytes).await;
+        self.claim.save(self.response, &self.bytes).await;
     }
 }
 
@@ -46,26 +46,23 @@ impl TeeBody {
     /// Wraps a response so that its body is copied while it is sent.
     pub fn wrap(response: Response<Body>, claim: ResponseClaim) -> Response<Body> {
         let (head, body) = response.into_parts();
-        let copy = ResponseCopy {
-            kept: SavedResponse::from_head(&head, claim.request()),
-            right: claim,
-            bytes: BytesMut::new(),
-        };
-        Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), held: None }))
+        let copy =
+            ResponseCopy { response: SavedResponse::from_head(&head, claim.request()), claim, bytes: BytesMut::new() };
+        Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), pending_save: None }))
     }
 
     /// Copies a chunk. A response that exceeds the size limit is not stored and cannot be replayed.
     fn copy(&mut self, data: &[u8]) {
         let fits = self.copy.as_mut().is_none_or(|copy| copy.add(data));
         if !fits && let Some(copy) = self.copy.take() {
-            tracing::warn!(request_id = %copy.right.request(), "did not store the response for an idempotency key because it is larger than idempotency.max_bytes");
+            tracing::warn!(request_id = %copy.claim.request(), "did not store the response for an idempotency key because it is larger than idempotency.max_bytes");
         }
     }
 
     fn end(&mut self, last: Option<Bytes>) {
         self.inner = None;
         let copy = self.copy.take();
-        self.held = Some((
+        self.pending_save = Some((
             Box::pin(async move {
                 if let Some(copy) = copy {
                     copy.store().await
@@ -82,9 +79,9 @@ impl http_body::Body for TeeBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         loop {
-            if let Some((saving, _)) = &mut self.held {
+            if let Some((saving, _)) = &mut self.pending_save {
                 ready!(saving.as_mut().poll(cx));
-                let last = self.held.take().and_then(|(_, last)| last);
+                let last = self.pending_save.take().and_then(|(_, last)| last);
                 return Poll::Ready(last.map(|last| Ok(Frame::data(last))));
             }
             let Some(inner) = &mut self.inner else { return Poll::Ready(None) };
@@ -105,7 +102,7 @@ impl http_body::Body for TeeBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_none() && self.held.is_none()
+        self.inner.is_none() && self.pending_save.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -117,7 +114,7 @@ impl Drop for TeeBody {
     fn drop(&mut self) {
         // Without a runtime, the process is exiting and the response cannot be stored.
         let Ok(runtime) = Handle::try_current() else { return };
-        if let Some((saving, _)) = self.held.take() {
+        if let Some((saving, _)) = self.pending_save.take() {
             runtime.spawn(saving);
         }
         let (Some(mut inner), Some(mut copy)) = (self.inner.take(), self.copy.take()) else { return };

@@ -26,7 +26,7 @@ pub struct Account {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignatureOrigin {
     /// The account that produced the latest signatures.
-    pub(crate) of: Account,
+    pub(crate) account: Account,
     /// Whether other accounts have signed too, in which case every account would reject some signatures.
     is_mixed: bool,
 }
@@ -34,7 +34,7 @@ pub struct SignatureOrigin {
 impl SignatureOrigin {
     /// Returns whether `account` would reject these signatures.
     pub(crate) fn is_foreign_to(&self, account: &Account) -> bool {
-        self.is_mixed || self.of.dialect == account.dialect && self.of != *account
+        self.is_mixed || self.account.dialect == account.dialect && self.account != *account
     }
 }
 
@@ -53,8 +53,8 @@ impl ConversationAccounts {
     /// Returns the origin of a conversation's signatures, or `None` if no model has responded in it yet.
     pub(crate) fn get(&self, conversation: Conversation) -> Option<SignatureOrigin> {
         let mut known = self.0.lock();
-        let answered = conversation.answered?;
-        known.get(&answered).cloned().or_else(|| known.get(&conversation.begun).cloned())
+        let answered = conversation.first_exchange_hash?;
+        known.get(&answered).cloned().or_else(|| known.get(&conversation.first_turn_hash).cloned())
     }
 
     /// Records that `account` responded in a conversation.
@@ -62,15 +62,15 @@ impl ConversationAccounts {
     /// Conversations with the same beginning cannot be told apart when one of them continues. If different accounts
     /// served them, their signatures are marked as mixed.
     pub(crate) fn record(&self, conversation: Conversation, account: &Account) {
-        let before = match conversation.answered {
+        let before = match conversation.first_exchange_hash {
             Some(_) => self.get(conversation),
-            None => self.0.lock().get(&conversation.begun).cloned(),
+            None => self.0.lock().get(&conversation.first_turn_hash).cloned(),
         };
-        let is_mixed = before.is_some_and(|before| before.is_mixed || before.of != *account);
+        let is_mixed = before.is_some_and(|before| before.is_mixed || before.account != *account);
         let mut known = self.0.lock();
         known.put(
-            conversation.answered.unwrap_or(conversation.begun),
-            SignatureOrigin { of: account.clone(), is_mixed },
+            conversation.first_exchange_hash.unwrap_or(conversation.first_turn_hash),
+            SignatureOrigin { account: account.clone(), is_mixed },
         );
         if known.len() > CONVERSATIONS_MAX.get() {
             known.pop_lru();
@@ -89,12 +89,12 @@ mod tests {
         let other = account(Dialect::Anthropic, "other");
         let gemini = account(Dialect::Gemini, "one");
         let accounts = ConversationAccounts::default();
-        let turn = |begun, answered| Conversation { begun, answered };
+        let turn = |begun, answered| Conversation { first_turn_hash: begun, first_exchange_hash: answered };
         assert_eq!(accounts.get(turn(7, Some(71))), None);
         accounts.record(turn(7, None), &one);
         assert_eq!(accounts.get(turn(7, None)), None, "nobody has sealed anything yet");
         let seals = accounts.get(turn(7, Some(71))).unwrap();
-        assert_eq!(seals.of, one);
+        assert_eq!(seals.account, one);
         assert!(!seals.is_foreign_to(&one) && seals.is_foreign_to(&other));
         assert!(!seals.is_foreign_to(&gemini), "those of other vendors say whose they are");
         accounts.record(turn(7, Some(71)), &one);

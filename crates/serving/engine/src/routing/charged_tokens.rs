@@ -12,15 +12,15 @@ const SMOOTHING_FACTOR: u64 = 32;
 /// limits.
 #[derive(Debug, Default)]
 pub struct ChargedTokenRatio {
-    all: AtomicU64,
-    counted: AtomicU64,
+    estimated: AtomicU64,
+    charged: AtomicU64,
 }
 
 impl ChargedTokenRatio {
     /// Estimates how many of `prompt` input tokens will count toward the limits.
     pub fn estimate(&self, prompt: u64) -> u64 {
-        let all = self.all.load(Ordering::Relaxed);
-        let counted = self.counted.load(Ordering::Relaxed);
+        let all = self.estimated.load(Ordering::Relaxed);
+        let counted = self.charged.load(Ordering::Relaxed);
         if all == 0 {
             return prompt;
         }
@@ -30,7 +30,7 @@ impl ChargedTokenRatio {
 
     /// Records that `counted` tokens were charged for a prompt that the gateway counted as `prompt` tokens.
     pub fn record(&self, counted: u64, prompt: u64) {
-        for (sum, tokens) in [(&self.all, prompt), (&self.counted, counted)] {
+        for (sum, tokens) in [(&self.estimated, prompt), (&self.charged, counted)] {
             let next = |sum: u64| Some((sum - sum / SMOOTHING_FACTOR).saturating_add(tokens));
             // The update cannot fail, because the closure always returns `Some`.
             let _ = sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);

@@ -27,7 +27,7 @@ pub struct CloudSettings {
     /// deployment.
     root: Option<Url>,
     /// Whether the operator allows all beta features to be forwarded.
-    takes_all_betas: bool,
+    forwards_all_betas: bool,
 }
 
 impl CloudSettings {
@@ -48,7 +48,7 @@ impl CloudSettings {
                 root.set_path(&above);
                 root
             }),
-            takes_all_betas: target.client_headers.iter().any(|pattern| pattern.matches(BETA_HEADER)),
+            forwards_all_betas: target.client_headers.iter().any(|pattern| pattern.matches(BETA_HEADER)),
         }))
     }
 
@@ -87,7 +87,7 @@ impl CloudSettings {
         let mut betas: Vec<String> = Vec::new();
         for beta in requested
             .map(str::trim)
-            .filter_map(|beta| if self.takes_all_betas { Some(beta) } else { self.api.beta_name(beta) })
+            .filter_map(|beta| if self.forwards_all_betas { Some(beta) } else { self.api.beta_name(beta) })
         {
             if !betas.iter().any(|known| known == beta) {
                 betas.push(beta.to_owned());

@@ -19,17 +19,17 @@ const PREFER_PREVIOUS_US: u64 = 10_000_000;
 #[derive(Clone, Debug)]
 pub struct KeyHeaderFormat {
     name: HeaderName,
-    before: &'static str,
+    prefix: &'static str,
 }
 
 impl KeyHeaderFormat {
     /// Returns the key header format of an API format. Azure's variant of the OpenAI API uses a different header.
     pub fn for_dialect(dialect: Dialect, is_azure: bool) -> Self {
-        let (name, prefix) = match dialect.family().vendor().key {
+        let (name, prefix) = match dialect.family().vendor().key_header {
             _ if is_azure => ("api-key", ""),
             key => key,
         };
-        Self { name: HeaderName::from_static(name), before: prefix }
+        Self { name: HeaderName::from_static(name), prefix }
     }
 
     /// Builds the header for `key`. Returns `None` if the key is empty.
@@ -41,11 +41,11 @@ impl KeyHeaderFormat {
         if key.is_empty() {
             return Ok(None);
         }
-        let text = format!("{}{key}", self.before);
+        let text = format!("{}{key}", self.prefix);
         let mut value =
             HeaderValue::try_from(text).map_err(|_| "contains characters that are not allowed in an HTTP header")?;
         value.set_sensitive(true);
-        Ok(Some(Credential { name: self.name.clone(), value, key_at: self.before.len() }))
+        Ok(Some(Credential { name: self.name.clone(), value, key_offset: self.prefix.len() }))
     }
 }
 
@@ -54,7 +54,7 @@ impl KeyHeaderFormat {
 pub struct Credential {
     name: HeaderName,
     value: HeaderValue,
-    key_at: usize,
+    key_offset: usize,
 }
 
 impl Credential {
@@ -64,7 +64,7 @@ impl Credential {
 
     /// Returns the API key without its prefix.
     pub fn key(&self) -> &[u8] {
-        &self.value.as_bytes()[self.key_at..]
+        &self.value.as_bytes()[self.key_offset..]
     }
 
     /// Returns the API key as the text from which it was created.
@@ -88,19 +88,19 @@ pub struct ActiveKeys {
     /// The current key, or `None` if the target needs no key.
     pub credential: Option<Credential>,
     /// The previous key, while it is still available as a fallback.
-    pub before: Option<PreviousCredential>,
+    pub previous: Option<PreviousCredential>,
 }
 
 /// The API keys of a target.
 #[derive(Debug)]
 pub struct Credentials {
     /// The header format in which the target expects a key.
-    pub form: KeyHeaderFormat,
+    pub header_format: KeyHeaderFormat,
     /// The key from the configuration.
     pub configured: Option<Credential>,
     /// The keys in effect. The lock is written only on rotation, and readers hold it just long enough to increment two
     /// reference counts.
-    in_force: RwLock<ActiveKeys>,
+    active: RwLock<ActiveKeys>,
     logged_us: AtomicU64,
     /// The wall-clock time until which requests try the previous key first.
     previous_first_until_us: AtomicU64,
@@ -108,25 +108,25 @@ pub struct Credentials {
 
 impl Credentials {
     pub(crate) fn new(header_format: KeyHeaderFormat, configured: Option<Credential>) -> Self {
-        let active = ActiveKeys { credential: configured.clone(), before: None };
+        let active = ActiveKeys { credential: configured.clone(), previous: None };
         let logged_us = AtomicU64::new(0);
         let previous_first_until_us = AtomicU64::new(0);
-        Self { form: header_format, configured, in_force: RwLock::new(active), logged_us, previous_first_until_us }
+        Self { header_format, configured, active: RwLock::new(active), logged_us, previous_first_until_us }
     }
 
     /// Returns the keys that are currently in effect.
     pub fn active(&self) -> ActiveKeys {
-        self.in_force.read().clone()
+        self.active.read().clone()
     }
 
     /// Replaces the keys for future requests.
     pub fn set(&self, active: ActiveKeys) {
-        *self.in_force.write() = active;
+        *self.active.write() = active;
     }
 
     /// Returns the key to try first and the key to retry with if the provider rejects the first.
     pub(crate) fn primary_and_fallback(&self) -> (Option<Credential>, Option<Credential>) {
-        let ActiveKeys { credential, before } = self.active();
+        let ActiveKeys { credential, previous: before } = self.active();
         let Some(before) = before else { return (credential, None) };
         match base::clock::wall_us() {
             now_us if now_us >= before.until_us => (credential, None),
@@ -142,7 +142,7 @@ impl Credentials {
     /// If the fallback came too late for the request's admission (`was_late`), later requests try that key first.
     /// Otherwise they would be late too.
     pub(crate) fn record_fallback(&self, target: &str, second: &Credential, was_late: bool) {
-        let is_previous = self.active().before.is_some_and(|before| before.credential == *second);
+        let is_previous = self.active().previous.is_some_and(|before| before.credential == *second);
         let now_us = base::clock::wall_us();
         if is_previous {
             self.log_previous(target, now_us);

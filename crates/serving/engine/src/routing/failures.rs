@@ -129,26 +129,26 @@ const FAILING_THRESHOLD: u64 = 5;
 #[derive(Debug, Default)]
 pub struct FailureStats {
     counts: [AtomicU64; Cause::ALL.len()],
-    last: Mutex<Option<String>>,
+    last_message: Mutex<Option<String>>,
     /// The number of failures since the last success.
-    in_a_row: AtomicU64,
+    consecutive: AtomicU64,
 }
 
 impl FailureStats {
     pub(crate) fn record_failure(&self, cause: Cause, message: String) {
         self.counts[cause as usize].fetch_add(1, Ordering::Relaxed);
-        self.in_a_row.fetch_add(1, Ordering::Relaxed);
-        *self.last.lock() = Some(message);
+        self.consecutive.fetch_add(1, Ordering::Relaxed);
+        *self.last_message.lock() = Some(message);
     }
 
     pub(crate) fn record_success(&self) {
-        self.in_a_row.store(0, Ordering::Relaxed);
+        self.consecutive.store(0, Ordering::Relaxed);
     }
 
     /// Returns whether all recent requests have failed. With circuit breakers disabled, this is the only sign of a
     /// failing target.
     pub fn is_always_failing(&self) -> bool {
-        self.in_a_row.load(Ordering::Relaxed) >= FAILING_THRESHOLD
+        self.consecutive.load(Ordering::Relaxed) >= FAILING_THRESHOLD
     }
 
     /// Returns the name and count of each failure cause.
@@ -159,10 +159,10 @@ impl FailureStats {
     /// Returns the message of the last failure. Returns `None` if a request has succeeded since, because a resolved
     /// failure does not explain current problems.
     pub fn last_message(&self) -> Option<String> {
-        if self.in_a_row.load(Ordering::Relaxed) == 0 {
+        if self.consecutive.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        self.last.lock().clone()
+        self.last_message.lock().clone()
     }
 }
 

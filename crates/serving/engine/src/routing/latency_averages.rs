@@ -22,33 +22,33 @@ const CURRENT_AVERAGE_TTL: Duration = Duration::from_secs(20);
 /// The moving averages of one target's time to first token, in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LatencyAverages {
-    calls: f64,
-    now_s: f64,
-    lately_s: f64,
-    usual_s: f64,
+    samples: f64,
+    current_s: f64,
+    recent_s: f64,
+    baseline_s: f64,
     /// The time at which the last response started.
-    at: Option<Instant>,
+    last_response_at: Option<Instant>,
 }
 
 impl LatencyAverages {
     /// Records a response that started after `wait`.
     pub(super) fn record(&mut self, wait: Duration, now: Instant) {
         let seconds = wait.as_secs_f64();
-        let pause = self.at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
-        self.calls += 1.0;
-        let mean_of = |samples_max: f64| 1.0 / samples_max.min(self.calls);
-        let is_learning = self.calls <= BASELINE_SAMPLES;
+        let pause = self.last_response_at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
+        self.samples += 1.0;
+        let mean_of = |samples_max: f64| 1.0 / samples_max.min(self.samples);
+        let is_learning = self.samples <= BASELINE_SAMPLES;
         let usual = if is_learning {
-            1.0 / self.calls
+            1.0 / self.samples
         } else {
             (pause.as_secs_f64() / BASELINE_WINDOW_S).min(1.0 / BASELINE_SAMPLES)
         };
         let latest = if pause > CURRENT_AVERAGE_TTL { 1.0 } else { mean_of(CURRENT_SAMPLES) };
         let lately = mean_of(RECENT_SAMPLES);
-        self.now_s += (seconds - self.now_s) * latest;
-        self.lately_s += (seconds - self.lately_s) * lately;
-        self.usual_s += (seconds - self.usual_s) * usual;
-        self.at = Some(now);
+        self.current_s += (seconds - self.current_s) * latest;
+        self.recent_s += (seconds - self.recent_s) * lately;
+        self.baseline_s += (seconds - self.baseline_s) * usual;
+        self.last_response_at = Some(now);
     }
 
     /// Returns the expected wait of the next request, or `None` if there was no recent response.
@@ -56,19 +56,19 @@ impl LatencyAverages {
     /// `is_idle` means that no request is waiting at the target. In that case the long-term average caps the estimate,
     /// because a queue that has drained does not delay the next request.
     pub(super) fn expected_wait(&self, is_idle: bool, now: Instant) -> Option<Duration> {
-        self.at.filter(|at| now.saturating_duration_since(*at) <= CURRENT_AVERAGE_TTL)?;
-        Some(Duration::from_secs_f64(if is_idle { self.now_s.min(self.usual_s) } else { self.now_s }))
+        self.last_response_at.filter(|at| now.saturating_duration_since(*at) <= CURRENT_AVERAGE_TTL)?;
+        Some(Duration::from_secs_f64(if is_idle { self.current_s.min(self.baseline_s) } else { self.current_s }))
     }
 
     /// Returns the long-term average, or `None` before the first response.
     pub(super) fn baseline(&self) -> Option<Duration> {
-        self.at.map(|_| Duration::from_secs_f64(self.usual_s))
+        self.last_response_at.map(|_| Duration::from_secs_f64(self.baseline_s))
     }
 
     /// Returns the recent and long-term averages if the recent average is much higher.
     pub(super) fn slowdown(&self) -> Option<[Duration; 2]> {
-        let is_slow = self.lately_s >= 1.0 && self.lately_s >= 4.0 * self.usual_s;
-        is_slow.then(|| [self.lately_s, self.usual_s].map(Duration::from_secs_f64))
+        let is_slow = self.recent_s >= 1.0 && self.recent_s >= 4.0 * self.baseline_s;
+        is_slow.then(|| [self.recent_s, self.baseline_s].map(Duration::from_secs_f64))
     }
 
     /// Returns the thresholds after which a lack of responses marks the target as unresponsive.
@@ -76,9 +76,9 @@ impl LatencyAverages {
     /// The threshold is at least `threshold_min`, however fast the target usually is. It is higher before the first
     /// response, because reasoning models are slow.
     pub(super) fn stall_thresholds(&self, threshold_min: Duration) -> StallThresholds {
-        let threshold_min = if self.at.is_some() { threshold_min } else { threshold_min * 3 };
+        let threshold_min = if self.last_response_at.is_some() { threshold_min } else { threshold_min * 3 };
         let usual = self.baseline().unwrap_or_default();
-        StallThresholds { silence: threshold_min.max(usual * 2), together: (threshold_min * 6).max(usual * 12) }
+        StallThresholds { silence: threshold_min.max(usual * 2), total_wait: (threshold_min * 6).max(usual * 12) }
     }
 
     /// Returns the timeout for a request that probes whether the target has recovered. `threshold_min` is the same as
@@ -137,7 +137,7 @@ mod tests {
             let mut now = Instant::now();
             answers(&mut times, &mut now, (20, wait_ms, 1));
             let seconds = |span: Duration| span.as_secs_f64().round() as u64;
-            let StallThresholds { silence, together } = times.stall_thresholds(LEAST);
+            let StallThresholds { silence, total_wait: together } = times.stall_thresholds(LEAST);
             assert_eq!([silence, together, times.trial_timeout(LEAST)].map(seconds), expected, "{wait_ms} ms");
         }
         let unknown = LatencyAverages::default();

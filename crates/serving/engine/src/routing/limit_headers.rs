@@ -32,8 +32,8 @@ const NAMED_WINDOWS: [(&str, u64); 6] =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProviderLimit {
     /// The remaining units, out of a total of `limit`.
-    pub(super) units: u64,
-    pub(super) most: Option<u64>,
+    pub(super) remaining: u64,
+    pub(super) limit: Option<u64>,
     /// The time until the limit is fully replenished.
     pub(super) full_in: Duration,
     /// The time that the limit takes to refill from empty, in seconds.
@@ -43,8 +43,8 @@ pub(super) struct ProviderLimit {
 /// The raw header values of one limit.
 #[derive(Clone, Copy, Debug, Default)]
 struct RawLimit<'a> {
-    most: Option<u64>,
-    units: Option<u64>,
+    limit: Option<u64>,
+    remaining: Option<u64>,
     reset: Option<&'a str>,
     /// The window from Azure's `renewalperiod` header, in seconds.
     renewal_s: Option<u64>,
@@ -58,7 +58,7 @@ struct LimitHeaderName<'a> {
     window_s: Option<u64>,
     /// Whether the name omits the resource that is limited.
     is_bare: bool,
-    what: &'a str,
+    attribute: &'a str,
 }
 
 /// Returns whether `name` is a rate limit header.
@@ -70,14 +70,14 @@ fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
     if let Some(rest) = name.strip_prefix("anthropic-ratelimit-") {
         let (kind, attribute) = rest.rsplit_once('-')?;
         let kind = ["requests", "tokens", "input-tokens", "output-tokens"].iter().position(|known| *known == kind)?;
-        return Some(LimitHeaderName { kind, window_s: Some(60), is_bare: false, what: attribute });
+        return Some(LimitHeaderName { kind, window_s: Some(60), is_bare: false, attribute });
     }
     if let Some(attribute) = name.strip_prefix("x-tokenlimit-") {
-        return Some(LimitHeaderName { kind: 1, window_s: None, is_bare: true, what: attribute });
+        return Some(LimitHeaderName { kind: 1, window_s: None, is_bare: true, attribute });
     }
     let rest = name.strip_prefix("x-ratelimit-")?;
     let Some((attribute, kind)) = rest.split_once('-') else {
-        return Some(LimitHeaderName { kind: 0, window_s: None, is_bare: true, what: rest });
+        return Some(LimitHeaderName { kind: 0, window_s: None, is_bare: true, attribute: rest });
     };
     let window = NAMED_WINDOWS.iter().find_map(|(end, window_s)| Some((kind.strip_suffix(end)?, *window_s)));
     let (kind, window_s) = window.map_or((kind, None), |(kind, window_s)| (kind, Some(window_s)));
@@ -86,7 +86,7 @@ fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
         "tokens" => 1,
         _ => return None,
     };
-    Some(LimitHeaderName { kind, window_s, is_bare: false, what: attribute })
+    Some(LimitHeaderName { kind, window_s, is_bare: false, attribute })
 }
 
 /// Returns the reported limit of each type.
@@ -106,9 +106,9 @@ pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<Provide
         });
         let text = text.trim();
         let raw = &mut found[at].1;
-        match name.what {
-            "limit" => raw.most = text.parse().ok(),
-            "remaining" => raw.units = text.parse().ok(),
+        match name.attribute {
+            "limit" => raw.limit = text.parse().ok(),
+            "remaining" => raw.remaining = text.parse().ok(),
             "reset" => raw.reset = Some(text),
             "renewalperiod" => raw.renewal_s = text.parse().ok().filter(|&window_s| window_s > 0),
             _ => {}
@@ -119,7 +119,7 @@ pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<Provide
     for (name, raw) in found {
         let Some(limit) = parse_limit(name, raw, now_us) else { continue };
         let known = &mut limits[name.kind];
-        if known.is_none_or(|known| (limit.units, limit.window_s) < (known.units, known.window_s)) {
+        if known.is_none_or(|known| (limit.remaining, limit.window_s) < (known.remaining, known.window_s)) {
             *known = Some(limit);
         }
     }
@@ -127,8 +127,8 @@ pub(super) fn parse_limits(headers: &HeaderMap, wall_us: u64) -> [Option<Provide
 }
 
 fn parse_limit(name: LimitHeaderName<'_>, raw: RawLimit<'_>, now_us: u64) -> Option<ProviderLimit> {
-    let units = raw.units?;
-    let maximum = raw.most;
+    let units = raw.remaining?;
+    let maximum = raw.limit;
     // Mistral reports limits of zero for an account that is not set up yet. Its error responses are more informative.
     if maximum == Some(0) {
         return None;
@@ -142,7 +142,7 @@ fn parse_limit(name: LimitHeaderName<'_>, raw: RawLimit<'_>, now_us: u64) -> Opt
     };
     let by_second = (name.is_bare && !is_timestamp).then_some(1);
     let window_s = window_s.or(by_second).unwrap_or_else(|| infer_window(full_in, used));
-    Some(ProviderLimit { units, most: maximum, full_in, window_s })
+    Some(ProviderLimit { remaining: units, limit: maximum, full_in, window_s })
 }
 
 /// Infers a limit's window in seconds, given that the fraction `used` refills in `full_in`.
@@ -343,7 +343,7 @@ mod tests {
                 let found: Vec<_> = (0..LIMIT_KINDS)
                     .filter_map(|kind| {
                         let limit = limits[kind]?;
-                        Some((kind, limit.units, limit.window_s, limit.full_in.as_millis() as u64))
+                        Some((kind, limit.remaining, limit.window_s, limit.full_in.as_millis() as u64))
                     })
                     .collect();
                 assert_eq!(found, expected, "{provider}, a clock that is {skew_s} s behind");

@@ -9,16 +9,16 @@ pub enum CallEnd {
     /// The target returned a complete 2xx response.
     Ok,
     /// The target returned a 4xx status because of the request or a rate limit.
-    Refused,
+    Rejected,
     /// The target was at fault: a 5xx status, a connection failure, a timeout or a broken response.
     Failed,
     /// The request was canceled on the gateway's side.
-    Left,
+    Canceled,
 }
 
 impl CallEnd {
     pub(crate) const ALL: [(Self, &'static str); 4] =
-        [(Self::Ok, "ok"), (Self::Refused, "refused"), (Self::Failed, "failed"), (Self::Left, "left")];
+        [(Self::Ok, "ok"), (Self::Rejected, "refused"), (Self::Failed, "failed"), (Self::Canceled, "left")];
 }
 
 /// The outcome counters of one target.

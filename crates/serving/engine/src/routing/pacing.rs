@@ -31,14 +31,14 @@ const TAKES_TOKENS: [bool; LIMIT_KINDS] = [false, true, false, false];
 pub struct Pacer {
     /// Whether the target has ever reported a limit. Most targets never do.
     is_known: AtomicBool,
-    said: Mutex<ReportedLimit>,
+    reported: Mutex<ReportedLimit>,
 }
 
 #[derive(Debug, Default)]
 struct ReportedLimit {
-    rest_until: Option<Instant>,
+    backoff_until: Option<Instant>,
     /// The time until which the provider is not called because its account is out of credit.
-    without_credit_until: Option<Instant>,
+    out_of_credit_until: Option<Instant>,
     limits: [Option<RemainingLimit>; LIMIT_KINDS],
 }
 
@@ -48,14 +48,14 @@ struct RemainingLimit {
     units: u64,
     /// The time at which the limit is fully replenished to `limit`, if that total was reported.
     full_at: Instant,
-    most: Option<u64>,
+    limit: Option<u64>,
     since: Instant,
 }
 
 impl RemainingLimit {
     /// Returns the time at which `units` are available, assuming that the limit refills evenly until `full_at`.
     fn available_at(&self, units: u64) -> Instant {
-        let Some(maximum) = self.most.filter(|&maximum| maximum > self.units) else { return self.full_at };
+        let Some(maximum) = self.limit.filter(|&maximum| maximum > self.units) else { return self.full_at };
         let span = self.full_at.saturating_duration_since(self.since);
         let missing = units.saturating_sub(self.units);
         let used = maximum - self.units;
@@ -66,12 +66,12 @@ impl RemainingLimit {
 /// The time for which a target should not be called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacingDelay {
-    pub lasts: Duration,
+    pub duration: Duration,
     /// Whether the reported limits have no capacity for this request.
     ///
     /// If `false`, the target only rejected another request, which is weaker evidence. The request can then still be
     /// tried if no other target can serve it.
-    pub has_no_room: bool,
+    pub is_exhausted: bool,
 }
 
 impl Pacer {
@@ -81,24 +81,24 @@ impl Pacer {
         if !self.is_known.load(Ordering::Acquire) {
             return None;
         }
-        let reported = self.said.lock();
+        let reported = self.reported.lock();
         let limits = reported.limits.iter().zip(TAKES_TOKENS).filter_map(|(left, takes_tokens)| {
             let left = left.as_ref()?;
             let units = if takes_tokens { tokens } else { 1 };
             // A request that can never fit is sent anyway, so that the upstream rejects it.
-            let fits = left.most.is_none_or(|maximum| units <= maximum);
+            let fits = left.limit.is_none_or(|maximum| units <= maximum);
             (units > left.units && fits).then(|| left.available_at(units))
         });
         let lasts = |until: Instant| until.saturating_duration_since(now).min(BACKOFF_MAX);
         let exhausted_for = limits.max().map_or(Duration::ZERO, lasts);
-        let backoff = reported.rest_until.map_or(Duration::ZERO, lasts);
-        let rest = PacingDelay { lasts: exhausted_for.max(backoff), has_no_room: !exhausted_for.is_zero() };
-        (!rest.lasts.is_zero()).then_some(rest)
+        let backoff = reported.backoff_until.map_or(Duration::ZERO, lasts);
+        let rest = PacingDelay { duration: exhausted_for.max(backoff), is_exhausted: !exhausted_for.is_zero() };
+        (!rest.duration.is_zero()).then_some(rest)
     }
 
     /// Records that the provider account is out of credit. Returns `true` if this was not already known.
     pub(crate) fn mark_out_of_credit(&self, now: Instant) -> bool {
-        let before = self.said.lock().without_credit_until.replace(now + BACKOFF_MAX);
+        let before = self.reported.lock().out_of_credit_until.replace(now + BACKOFF_MAX);
         self.is_known.store(true, Ordering::Release);
         before.is_none()
     }
@@ -106,7 +106,7 @@ impl Pacer {
     /// Returns whether the account was out of credit at the last request. The state expires after a minute, so that one
     /// request can check again.
     pub fn is_out_of_credit(&self, now: Instant) -> bool {
-        self.has_reported_limits() && self.said.lock().without_credit_until.is_some_and(|until| now < until)
+        self.has_reported_limits() && self.reported.lock().out_of_credit_until.is_some_and(|until| now < until)
     }
 
     /// Deducts a starting request of `tokens` from the remaining limits.
@@ -114,7 +114,7 @@ impl Pacer {
         if !self.is_known.load(Ordering::Acquire) {
             return;
         }
-        for (left, takes_tokens) in self.said.lock().limits.iter_mut().zip(TAKES_TOKENS) {
+        for (left, takes_tokens) in self.reported.lock().limits.iter_mut().zip(TAKES_TOKENS) {
             if let Some(left) = left {
                 left.units = left.units.saturating_sub(if takes_tokens { tokens } else { 1 });
             }
@@ -129,22 +129,22 @@ impl Pacer {
         let rest = if is_rejected { retry_after(headers, wall_us).or_else(unsaid) } else { None };
         if !names_limits && rest.is_none() {
             if self.has_reported_limits() && status < 400 {
-                self.said.lock().without_credit_until = None;
+                self.reported.lock().out_of_credit_until = None;
             }
             return;
         }
         let limits = limit_headers::parse_limits(headers, wall_us);
-        let mut reported = self.said.lock();
-        for (left, ProviderLimit { units, most, full_in, .. }) in
+        let mut reported = self.reported.lock();
+        for (left, ProviderLimit { remaining: units, limit: most, full_in, .. }) in
             reported.limits.iter_mut().zip(limits).filter_map(|(left, reported)| Some((left, reported?)))
         {
-            *left = Some(RemainingLimit { units, full_at: now + full_in.min(BACKOFF_MAX), most, since: now });
+            *left = Some(RemainingLimit { units, full_at: now + full_in.min(BACKOFF_MAX), limit: most, since: now });
         }
         if status < 400 {
-            reported.without_credit_until = None;
+            reported.out_of_credit_until = None;
         }
         if let Some(rest) = rest {
-            reported.rest_until = Some(now + rest.min(BACKOFF_MAX));
+            reported.backoff_until = Some(now + rest.min(BACKOFF_MAX));
         }
         drop(reported);
         self.is_known.store(true, Ordering::Release);
@@ -168,8 +168,8 @@ pub(crate) fn provider_report(status: u16, headers: &HeaderMap, wall_us: u64) ->
     let (mut limits, mut left): (ByRate<Option<BucketLimit>>, _) = ([None; 4], [None; 4]);
     for (reported, place) in limit_headers::parse_limits(headers, wall_us).into_iter().zip(RATE_INDEXES) {
         let Some(reported) = reported else { continue };
-        left[place] = Some(reported.units);
-        limits[place] = reported.most.map(|maximum| {
+        left[place] = Some(reported.remaining);
+        limits[place] = reported.limit.map(|maximum| {
             let units = maximum - maximum / MARGIN_DIVISOR;
             BucketLimit { rate: Rate { units, per_us: reported.window_s * 1_000_000 }, burst: units }
         });
@@ -192,7 +192,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn no_room(lasts: Duration) -> Option<PacingDelay> {
-        Some(PacingDelay { lasts, has_no_room: true })
+        Some(PacingDelay { duration: lasts, is_exhausted: true })
     }
 
     #[test]
@@ -230,7 +230,7 @@ mod tests {
             let pace = Pacer::default();
             pace.record_response(429, &headers(pairs), now, wall_us);
             let lasts = Duration::from_secs_f64(rest);
-            assert_eq!(pace.delay(1, now), Some(PacingDelay { lasts, has_no_room: false }), "{pairs:?}");
+            assert_eq!(pace.delay(1, now), Some(PacingDelay { duration: lasts, is_exhausted: false }), "{pairs:?}");
             assert_eq!(pace.delay(1, now + BACKOFF_MAX), None);
         }
     }
@@ -252,7 +252,7 @@ mod tests {
         assert_eq!(pace.delay(300, now), no_room(SECOND));
         assert_eq!(pace.delay(2_000, now), None, "what never fits is not held back");
         pace.consume(150);
-        assert_eq!(pace.delay(200, now).unwrap().lasts.as_millis(), 1_263);
+        assert_eq!(pace.delay(200, now).unwrap().duration.as_millis(), 1_263);
         (0..4).for_each(|_| pace.consume(0));
         assert_eq!(pace.delay(1, now), no_room(SECOND), "no request is left");
         assert_eq!(pace.delay(1, now + SECOND), None);

@@ -34,7 +34,7 @@ pub struct Pools {
     table: RwLock<Arc<Table>>,
     configured: Mutex<Arc<ServedConfig>>,
     /// Serializes changes. A change can wait for secret commands and the disk, so readers never take this lock.
-    changing: Mutex<()>,
+    change_lock: Mutex<()>,
     /// A counter that increases with each change.
     changes: watch::Sender<u64>,
 }
@@ -80,7 +80,7 @@ impl Pools {
         let configured = ServedConfig { file: config.clone(), served: config.clone(), ..ServedConfig::default() };
         let table = RwLock::new(Arc::new(table));
         let configured = Mutex::new(Arc::new(configured));
-        Ok(Self { table, configured, changing: Mutex::default(), changes: watch::Sender::new(0) })
+        Ok(Self { table, configured, change_lock: Mutex::default(), changes: watch::Sender::new(0) })
     }
 
     /// Returns the served configuration and its sources.
@@ -102,7 +102,7 @@ impl Pools {
         change: impl FnOnce(&mut Config, &mut AddedModels),
         prepare: impl FnOnce(&Config, &[Arc<Pool>]),
     ) -> Arc<ServedConfig> {
-        let _only_change = self.changing.lock();
+        let _only_change = self.change_lock.lock();
         let configured = self.served_config();
         let mut file = configured.file.clone();
         let mut added = configured.added.clone();
@@ -146,7 +146,7 @@ impl Pools {
         if let (
             TargetLocation::Http { credentials, .. },
             TargetLocation::Http { credentials: target_credentials, .. },
-        ) = (&target.place, &pool.first_target().place)
+        ) = (&target.address, &pool.first_target().address)
         {
             credentials.set(target_credentials.active());
         }

@@ -21,8 +21,8 @@ const UPDATE_GAP_MAX: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, Default)]
 pub struct Responsiveness {
     /// The minimum time that requests must wait before the target counts as unresponsive. Zero disables the detection.
-    patience: Duration,
-    record: Arc<Mutex<ResponsivenessState>>,
+    stall_threshold_min: Duration,
+    state: Arc<Mutex<ResponsivenessState>>,
 }
 
 /// A pair of values, indexed by whether the response is streamed. A non-streamed response starts only when a streamed
@@ -32,12 +32,12 @@ type PerStreamMode<T> = [T; 2];
 #[derive(Debug, Default)]
 struct ResponsivenessState {
     waiting: PerStreamMode<u32>,
-    times: PerStreamMode<LatencyAverages>,
-    silence: StallDetector,
+    latencies: PerStreamMode<LatencyAverages>,
+    stall_detector: StallDetector,
     /// The time up to which `stall_detector` has been updated. `last_waiting_at` is the last time at which a request
     /// was waiting.
-    reckoned: Option<Instant>,
-    waited: Option<Instant>,
+    updated_at: Option<Instant>,
+    last_waiting_at: Option<Instant>,
     /// The number of the request that is probing an unresponsive target, and the time until which no other request can
     /// probe.
     trial: Option<(u64, Instant)>,
@@ -47,80 +47,80 @@ struct ResponsivenessState {
 impl ResponsivenessState {
     fn update(&mut self, threshold_min: Duration, now: Instant) {
         // Requests can get here in a different order than they read the clock.
-        let span = now.saturating_duration_since(self.reckoned.unwrap_or(now)).min(UPDATE_GAP_MAX);
-        self.reckoned = self.reckoned.max(Some(now));
+        let span = now.saturating_duration_since(self.updated_at.unwrap_or(now)).min(UPDATE_GAP_MAX);
+        self.updated_at = self.updated_at.max(Some(now));
         if self.waiting != [0, 0] && !threshold_min.is_zero() {
-            let thresholds = self.times.map(|times| times.stall_thresholds(threshold_min));
-            self.silence.advance(span, [0, 1].map(|kind| (self.waiting[kind], thresholds[kind])));
-            self.waited = self.reckoned;
+            let thresholds = self.latencies.map(|times| times.stall_thresholds(threshold_min));
+            self.stall_detector.advance(span, [0, 1].map(|kind| (self.waiting[kind], thresholds[kind])));
+            self.last_waiting_at = self.updated_at;
         }
     }
 }
 
 impl Responsiveness {
     pub(super) fn new(stall_threshold_min: Duration) -> Self {
-        Self { patience: stall_threshold_min, ..Self::default() }
+        Self { stall_threshold_min, ..Self::default() }
     }
 
     /// Records the start of an upstream request.
     pub fn start_request(&self, streamed: bool, now: Instant) -> PendingResponse {
         let kind = usize::from(streamed);
-        let mut state = self.record.lock();
-        state.update(self.patience, now);
+        let mut state = self.state.lock();
+        state.update(self.stall_threshold_min, now);
         state.waiting[kind] += 1;
-        PendingResponse { at: self.clone(), kind, began: now }
+        PendingResponse { responsiveness: self.clone(), stream_mode: kind, started_at: now }
     }
 
     /// Returns the time for which the target has been unresponsive, or `None` if it is not known to be unresponsive.
     pub fn stall_duration(&self, now: Instant) -> Option<Duration> {
-        let mut state = self.record.lock();
-        state.update(self.patience, now);
-        state.silence.is_stalled().then_some(state.silence.lasts)
+        let mut state = self.state.lock();
+        state.update(self.stall_threshold_min, now);
+        state.stall_detector.is_stalled().then_some(state.stall_detector.duration)
     }
 
     /// Returns the time for which the target has been unresponsive and the number of waiting requests, if a request was
     /// recently affected.
     pub fn recent_stall(&self, now: Instant) -> Option<(Duration, u32)> {
         let lasts = self.stall_duration(now)?;
-        let state = self.record.lock();
-        state.waited.filter(|at| now.saturating_duration_since(*at) < STALL_REPORT_TTL)?;
+        let state = self.state.lock();
+        state.last_waiting_at.filter(|at| now.saturating_duration_since(*at) < STALL_REPORT_TTL)?;
         Some((lasts, state.waiting.iter().sum()))
     }
 
     /// Acquires the exclusive right to probe an unresponsive target. Returns `None` while another request is probing.
     pub(crate) fn try_start_trial(&self, streamed: bool, now: Instant) -> Option<TrialPermit> {
-        let mut state = self.record.lock();
+        let mut state = self.state.lock();
         if state.trial.is_some_and(|(_, until)| now < until) {
             return None;
         }
         state.trials += 1;
         let number = state.trials;
-        let timeout = state.times[usize::from(streamed)].trial_timeout(self.patience);
+        let timeout = state.latencies[usize::from(streamed)].trial_timeout(self.stall_threshold_min);
         // The right expires, so that a request that stalls after the response headers does not block other probes.
         state.trial = Some((number, now + 2 * timeout));
         drop(state);
-        Some(TrialPermit { of: self.clone(), number })
+        Some(TrialPermit { responsiveness: self.clone(), number })
     }
 
     /// Returns the timeout for a request that probes whether the target has recovered.
     pub fn trial_timeout(&self, streamed: bool) -> Duration {
-        self.record.lock().times[usize::from(streamed)].trial_timeout(self.patience)
+        self.state.lock().latencies[usize::from(streamed)].trial_timeout(self.stall_threshold_min)
     }
 
     /// Returns the expected wait of the next request, based on the latest responses.
     pub(crate) fn expected_wait(&self, streamed: bool, now: Instant) -> Option<Duration> {
-        let state = self.record.lock();
-        state.times[usize::from(streamed)].expected_wait(state.waiting == [0, 0], now)
+        let state = self.state.lock();
+        state.latencies[usize::from(streamed)].expected_wait(state.waiting == [0, 0], now)
     }
 
     /// Returns the long-term average wait.
     pub(crate) fn baseline(&self, streamed: bool) -> Option<Duration> {
-        self.record.lock().times[usize::from(streamed)].baseline()
+        self.state.lock().latencies[usize::from(streamed)].baseline()
     }
 
     /// Returns the recent and long-term average waits if the recent average is much higher.
     pub fn slowdown(&self) -> Option<[Duration; 2]> {
-        self.record.lock().times.iter().find_map(LatencyAverages::slowdown)
+        self.state.lock().latencies.iter().find_map(LatencyAverages::slowdown)
     }
 }
 
@@ -128,42 +128,42 @@ impl Responsiveness {
 /// response arrived.
 #[derive(Debug)]
 pub struct PendingResponse {
-    at: Responsiveness,
-    kind: usize,
-    began: Instant,
+    responsiveness: Responsiveness,
+    stream_mode: usize,
+    started_at: Instant,
 }
 
 impl PendingResponse {
     /// Records that a response has started. Its latency is recorded only if the model produced it (`is_model_output`),
     /// because other responses are not representative.
     pub fn record_response(self, is_model_output: bool, now: Instant) {
-        let mut state = self.at.record.lock();
-        state.update(self.at.patience, now);
-        state.silence = StallDetector::default();
+        let mut state = self.responsiveness.state.lock();
+        state.update(self.responsiveness.stall_threshold_min, now);
+        state.stall_detector = StallDetector::default();
         if is_model_output {
-            state.times[self.kind].record(now.saturating_duration_since(self.began), now);
+            state.latencies[self.stream_mode].record(now.saturating_duration_since(self.started_at), now);
         }
     }
 }
 
 impl Drop for PendingResponse {
     fn drop(&mut self) {
-        let mut state = self.at.record.lock();
-        state.update(self.at.patience, Instant::now());
-        state.waiting[self.kind] -= 1;
+        let mut state = self.responsiveness.state.lock();
+        state.update(self.responsiveness.stall_threshold_min, Instant::now());
+        state.waiting[self.stream_mode] -= 1;
     }
 }
 
 /// The exclusive right to probe an unresponsive target. Dropping it lets another request probe.
 #[derive(Debug)]
 pub struct TrialPermit {
-    of: Responsiveness,
+    responsiveness: Responsiveness,
     number: u64,
 }
 
 impl Drop for TrialPermit {
     fn drop(&mut self) {
-        let mut state = self.of.record.lock();
+        let mut state = self.responsiveness.state.lock();
         state.trial = state.trial.filter(|(number, _)| *number != self.number);
     }
 }

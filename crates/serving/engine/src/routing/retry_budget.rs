@@ -10,23 +10,23 @@ const SAVED_MAX: u64 = 10;
 #[derive(Debug)]
 pub(crate) struct RetryBudget {
     /// The available retries, in hundredths of a retry.
-    saved: AtomicU64,
+    balance: AtomicU64,
     percent: u64,
 }
 
 impl RetryBudget {
     pub(crate) fn new(percent: u32) -> Self {
         let saved = if percent == 0 { 0 } else { SAVED_MAX * 100 };
-        Self { saved: AtomicU64::new(saved), percent: u64::from(percent) }
+        Self { balance: AtomicU64::new(saved), percent: u64::from(percent) }
     }
 
     pub(crate) fn deposit(&self) {
         let more = |saved: u64| (saved < SAVED_MAX * 100).then(|| (saved + self.percent).min(SAVED_MAX * 100));
         // The update fails only if the budget is already full.
-        let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let _ = self.balance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     pub(crate) fn try_withdraw(&self) -> bool {
-        self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |saved| saved.checked_sub(100)).is_ok()
+        self.balance.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |saved| saved.checked_sub(100)).is_ok()
     }
 }

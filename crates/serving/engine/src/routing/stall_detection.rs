@@ -15,17 +15,17 @@ pub(super) struct StallThresholds {
     /// The maximum time without a response.
     pub(super) silence: Duration,
     /// The maximum total wait of all requests during that time.
-    pub(super) together: Duration,
+    pub(super) total_wait: Duration,
 }
 
 /// The waiting time that has accumulated since the last response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StallDetector {
     /// The time during which at least one request was waiting.
-    pub(super) lasts: Duration,
+    pub(super) duration: Duration,
     /// The fractions of the two `StallThresholds` that have been used.
-    of_silence: f64,
-    of_together: f64,
+    silence_fraction: f64,
+    total_wait_fraction: f64,
 }
 
 impl StallDetector {
@@ -34,15 +34,15 @@ impl StallDetector {
     pub(super) fn advance(&mut self, span: Duration, waiting: [(u32, StallThresholds); 2]) {
         let part = |threshold: Duration| span.as_secs_f64() / threshold.as_secs_f64();
         let waiting = waiting.iter().filter(|(calls, _)| *calls > 0);
-        self.lasts += waiting.clone().next().map_or(Duration::ZERO, |_| span);
-        self.of_silence += waiting.clone().map(|(_, thresholds)| part(thresholds.silence)).fold(0.0, f64::max);
-        self.of_together +=
-            waiting.map(|(calls, thresholds)| f64::from(*calls) * part(thresholds.together)).sum::<f64>();
+        self.duration += waiting.clone().next().map_or(Duration::ZERO, |_| span);
+        self.silence_fraction += waiting.clone().map(|(_, thresholds)| part(thresholds.silence)).fold(0.0, f64::max);
+        self.total_wait_fraction +=
+            waiting.map(|(calls, thresholds)| f64::from(*calls) * part(thresholds.total_wait)).sum::<f64>();
     }
 
     /// Returns whether the target is considered unresponsive.
     pub(super) fn is_stalled(&self) -> bool {
-        self.of_silence.min(self.of_together) > 1.0
+        self.silence_fraction.min(self.total_wait_fraction) > 1.0
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
     /// and never responds.
     fn found_after(every_s: u32, calls_max: u32, silence_s: u64) -> Option<u32> {
         let seconds = Duration::from_secs;
-        let patience = StallThresholds { silence: seconds(silence_s), together: seconds(6 * silence_s) };
+        let patience = StallThresholds { silence: seconds(silence_s), total_wait: seconds(6 * silence_s) };
         let mut silence = StallDetector::default();
         let mut waiting = 0;
         (0..1_000).find(|second| {

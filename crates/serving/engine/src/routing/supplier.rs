@@ -36,7 +36,7 @@ pub struct Supplier {
 pub(crate) struct SupplierCalls {
     /// The times to first byte of successful requests in milliseconds, up to `SAMPLES_MAX` samples.
     first_bytes_ms: Vec<u64>,
-    answered: u64,
+    responded: u64,
     failed: u64,
 }
 
@@ -51,8 +51,8 @@ impl SupplierCalls {
 
     /// Returns the fraction of requests that received a response, or `None` if there were no requests.
     pub(crate) fn success_rate(&self) -> Option<f64> {
-        let all = self.answered + self.failed;
-        (all > 0).then(|| self.answered as f64 / all as f64)
+        let all = self.responded + self.failed;
+        (all > 0).then(|| self.responded as f64 / all as f64)
     }
 }
 
@@ -63,11 +63,11 @@ pub struct HeldPass {
     /// The time at which the pass expires, in Unix seconds.
     pub(crate) until_s: u64,
     /// A lower bound on the pass's remaining budget when it was received, in nano-USD.
-    pub(crate) left: u64,
+    pub(crate) remaining_nano_usd: u64,
     /// The signed pass as it is sent to the supplier.
-    pub(crate) sealed: String,
+    pub(crate) signed: String,
     /// A pass with a longer validity, for use while the marketplace is unavailable.
-    pub(crate) lasting: Option<String>,
+    pub(crate) long_lived: Option<String>,
 }
 
 impl Supplier {
@@ -90,7 +90,7 @@ impl Supplier {
     /// Returns whether the pass should be renewed early. Other nodes spend from the same pass, so this node uses only a
     /// share of it.
     pub(crate) fn needs_renewal(&self) -> bool {
-        self.spent.load(Ordering::Relaxed) > self.pass().left / NODES_PER_PASS
+        self.spent.load(Ordering::Relaxed) > self.pass().remaining_nano_usd / NODES_PER_PASS
     }
 
     pub(crate) fn renew(&self, pass: HeldPass) {
@@ -103,7 +103,7 @@ impl Supplier {
         let mut calls = self.calls.lock();
         match first_byte_time {
             Some(time) => {
-                calls.answered += 1;
+                calls.responded += 1;
                 if calls.first_bytes_ms.len() < SAMPLES_MAX {
                     calls.first_bytes_ms.push(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
                 }
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn calls_are_reported_by_latency_and_failures() {
-        let mut calls = SupplierCalls { answered: 3, failed: 1, first_bytes_ms: vec![30, 10, 20] };
+        let mut calls = SupplierCalls { responded: 3, failed: 1, first_bytes_ms: vec![30, 10, 20] };
         assert_eq!((calls.percentile_ms(50), calls.percentile_ms(99), calls.success_rate()), (20, 30, Some(0.75)));
         calls = SupplierCalls::default();
         assert_eq!((calls.percentile_ms(99), calls.success_rate()), (0, None));

@@ -9,9 +9,9 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct CallFindings {
     request: Findings,
-    pub answer: Findings,
+    pub response: Findings,
     /// The matches that external guardrails found in a stream. They have already been counted.
-    pub outside: Findings,
+    pub external: Findings,
     counts: Arc<ResponseCounts>,
     team: Option<[u8; 16]>,
 }
@@ -20,7 +20,7 @@ impl CallFindings {
     /// Creates the collection. The matches in `request` were already counted when the request arrived.
     pub fn new(request: Findings, counts: Arc<Counts>, team: Option<[u8; 16]>) -> Self {
         let counts = Arc::new(ResponseCounts::new(counts, &request));
-        Self { request, answer: Findings::default(), outside: Findings::default(), counts, team }
+        Self { request, response: Findings::default(), external: Findings::default(), counts, team }
     }
 
     /// Returns the counters for matches in the response.
@@ -35,10 +35,10 @@ impl CallFindings {
 
     /// Counts the matches in the response, and returns all matches as text for the usage record.
     pub fn settle(&self) -> Option<Arc<str>> {
-        self.counts.record(&self.answer);
+        self.counts.record(&self.response);
         let mut all = self.request.clone();
-        all.extend(self.answer.clone());
-        all.extend(self.outside.clone());
+        all.extend(self.response.clone());
+        all.extend(self.external.clone());
         all.text()
     }
 }

@@ -27,9 +27,9 @@ const ROWS_MAX: usize = 64;
 /// [`ResponseCounts`].
 #[derive(Debug)]
 pub struct Counts {
-    found: IntCounterVec,
+    matches: IntCounterVec,
     blocked: IntCounterVec,
-    waiting: Mutex<Batch>,
+    pending: Mutex<Batch>,
 }
 
 /// The counts that have not been written to the database yet.
@@ -38,7 +38,7 @@ struct Batch {
     /// The numbers of requests and matches by hour, rule and mode.
     counts: BTreeMap<(u64, Arc<str>, &'static str), [u64; 2]>,
     /// The number of blocked requests by rule and team.
-    refusals: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
+    blocks: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
 }
 
 impl Counts {
@@ -54,7 +54,7 @@ impl Counts {
             prometheus::Result::Ok(counter)
         };
         Ok(Self {
-            found: counters(
+            matches: counters(
                 "tokligence_firewall_found_total",
                 "Guardrail matches, by rule and mode.",
                 &["rule", "mode"],
@@ -64,7 +64,7 @@ impl Counts {
                 "Requests and responses that a guardrail blocked, by rule.",
                 &["rule"],
             )?,
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
         })
     }
 
@@ -79,9 +79,9 @@ impl Counts {
     /// request.
     fn add(&self, findings: &Findings, mut is_first: impl FnMut(&Arc<str>, Mode) -> bool) {
         let hour = base::clock::wall_us() / HOUR_US;
-        let mut waiting = self.waiting.lock();
+        let mut waiting = self.pending.lock();
         for (rule, mode, count) in findings.iter() {
-            self.found.with_label_values(&[&**rule, mode.as_str()]).inc_by(count.into());
+            self.matches.with_label_values(&[&**rule, mode.as_str()]).inc_by(count.into());
             let [requests, found] = waiting.counts.entry((hour, rule.clone(), mode.as_str())).or_default();
             *requests += u64::from(is_first(rule, mode));
             *found += u64::from(count);
@@ -91,7 +91,7 @@ impl Counts {
     /// Records that a rule blocked a team's request or its response. The event is later sent to the webhook.
     pub fn record_block(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.blocked.with_label_values(&[&**rule]).inc();
-        *self.waiting.lock().refusals.entry((rule.clone(), team)).or_default() += 1;
+        *self.pending.lock().blocks.entry((rule.clone(), team)).or_default() += 1;
     }
 }
 
@@ -99,20 +99,20 @@ impl Counts {
 #[derive(Debug)]
 pub struct ResponseCounts {
     counts: Arc<Counts>,
-    known: Mutex<BTreeSet<(Arc<str>, Mode)>>,
+    seen: Mutex<BTreeSet<(Arc<str>, Mode)>>,
 }
 
 impl ResponseCounts {
     /// Creates the counter for a response. The matches in `request_findings` have already been counted.
     pub(crate) fn new(counts: Arc<Counts>, request_findings: &Findings) -> Self {
         let known = request_findings.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
-        Self { counts, known: Mutex::new(known) }
+        Self { counts, seen: Mutex::new(known) }
     }
 
     /// Records the matches in a chunk of the response or in the whole response.
     pub(crate) fn record(&self, findings: &Findings) {
         if !findings.is_empty() {
-            let mut known = self.known.lock();
+            let mut known = self.seen.lock();
             self.counts.add(findings, |rule, mode| known.insert((rule.clone(), mode)));
         }
     }
@@ -130,7 +130,7 @@ pub(crate) struct CountShipper {
     /// The unique ID of this process.
     writer: [u8; 16],
     /// The sequence number of the last batch that was started.
-    number: u64,
+    batch_number: u64,
     /// The current batch, kept until the database has accepted it.
     batch: Option<Batch>,
 }
@@ -138,7 +138,7 @@ pub(crate) struct CountShipper {
 impl CountShipper {
     /// Creates a shipper. `writer` must be unique to this process.
     pub(crate) fn new(counts: Arc<Counts>, database: Database, writer: [u8; 16]) -> Self {
-        Self { counts, database, writer, number: 0, batch: None }
+        Self { counts, database, writer, batch_number: 0, batch: None }
     }
 
     /// Starts the job that ships the counts, with a final run at shutdown.
@@ -157,11 +157,11 @@ impl CountShipper {
     async fn ship(&mut self) -> Result<(), sqlx::Error> {
         loop {
             if self.batch.is_none() {
-                let next = take(&mut *self.counts.waiting.lock());
+                let next = take(&mut *self.counts.pending.lock());
                 if next == Batch::default() {
                     return Ok(());
                 }
-                (self.number, self.batch) = (self.number + 1, Some(next));
+                (self.batch_number, self.batch) = (self.batch_number + 1, Some(next));
             }
             if let Some(batch) = &self.batch {
                 self.write(batch).await?;
@@ -175,7 +175,7 @@ impl CountShipper {
         let mark_batch = sql("INSERT INTO firewall_writers (writer, batch, at) VALUES ($1, $2, $3) \
                          ON CONFLICT (writer) DO UPDATE SET batch = excluded.batch, at = excluded.at \
                          WHERE firewall_writers.batch < excluded.batch");
-        let mark_batch = mark_batch.bind(self.writer).bind(self.number).bind(base::clock::wall_us());
+        let mark_batch = mark_batch.bind(self.writer).bind(self.batch_number).bind(base::clock::wall_us());
         if change.run(mark_batch).await? == 0 {
             // An earlier attempt committed this batch, but its acknowledgment was lost.
             return Ok(());
@@ -184,7 +184,7 @@ impl CountShipper {
             move |query: Query| query.bind(*hour).bind(&**rule).bind(*mode).bind(*requests).bind(*found)
         });
         add(&mut change, "firewall_counts", &["hour", "rule", "mode"], &["requests", "found"], counts).await?;
-        let blocks = batch.refusals.iter().map(|((rule, team), blocked)| {
+        let blocks = batch.blocks.iter().map(|((rule, team), blocked)| {
             let team = team.map(hex::encode).unwrap_or_default();
             move |query: Query| query.bind(&**rule).bind(team.as_str()).bind(*blocked)
         });
@@ -233,7 +233,7 @@ pub struct RuleCount {
     /// The number of requests with at least one match.
     pub requests: u64,
     /// The total number of matches.
-    pub found: u64,
+    pub matches: u64,
 }
 
 /// Returns the cluster-wide match counts by rule for a range of hours since the Unix epoch.
@@ -244,7 +244,7 @@ pub async fn counts_by_rule(database: &Database, hours: Range<u64>) -> Result<Ve
     let read = |row: &Row| {
         let requests = row.unsigned("requests")?;
         let found = row.unsigned("found")?;
-        Ok(RuleCount { rule: row.text("rule")?, mode: row.text("mode")?, requests, found })
+        Ok(RuleCount { rule: row.text("rule")?, mode: row.text("mode")?, requests, matches: found })
     };
     database.fetch_all(query.bind(hours.start).bind(hours.end)).await?.iter().map(read).collect()
 }
@@ -266,7 +266,7 @@ mod tests {
 
     async fn all(database: &Database) -> Vec<(String, String, u64, u64)> {
         let found = counts_by_rule(database, 0..u64::MAX).await.unwrap();
-        found.into_iter().map(|count| (count.rule, count.mode, count.requests, count.found)).collect()
+        found.into_iter().map(|count| (count.rule, count.mode, count.requests, count.matches)).collect()
     }
 
     fn row(rule: &str, mode: &str, requests: u64, found: u64) -> (String, String, u64, u64) {
@@ -309,7 +309,7 @@ mod tests {
         for _ in 0..3 {
             answer.record(&findings(&[("email", Mode::Redact), ("card", Mode::Monitor), ("card", Mode::Monitor)]));
         }
-        let waiting = counts.waiting.lock();
+        let waiting = counts.pending.lock();
         let counted: Vec<_> = waiting.counts.iter().map(|((_, rule, _), count)| (&**rule, *count)).collect();
         assert_eq!(counted, [("card", [1, 6]), ("email", [1, 4])]);
     }
@@ -320,7 +320,7 @@ mod tests {
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
         node.counts.record(&findings(&[("email", Mode::Enforce)]));
-        let batch = node.counts.waiting.lock().clone();
+        let batch = node.counts.pending.lock().clone();
         node.ship().await.unwrap();
         // Simulate a connection that broke before the acknowledgment arrived.
         node.batch = Some(batch);

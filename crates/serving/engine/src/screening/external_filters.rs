@@ -30,24 +30,24 @@ impl fmt::Debug for ExternalFilters {
 /// The verdicts of external guardrails, by text and rule.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
-    of_texts: HashMap<String, Vec<(u16, Verdict)>>,
+    by_text: HashMap<String, Vec<(u16, Verdict)>>,
     /// The rules that did not check everything because there was too much new text. A rule that rejects such requests
     /// is paired with its character limit.
-    unread: Vec<(Arc<str>, Option<u64>)>,
+    unchecked: Vec<(Arc<str>, Option<u64>)>,
 }
 
 /// A text to send to external guardrails.
 pub(crate) struct FilterInput {
     text: String,
     /// The name of the JSON field that contains the text.
-    member: String,
+    field: String,
     /// Whether the text is a tool name. No provider accepts a placeholder as a tool name.
     is_tool: bool,
 }
 
 impl FilterInput {
     pub(super) fn from_text(text: &str) -> Self {
-        Self { text: text.to_owned(), member: String::new(), is_tool: false }
+        Self { text: text.to_owned(), field: String::new(), is_tool: false }
     }
 }
 
@@ -87,26 +87,26 @@ impl ExternalFilters {
         for (rule, name, definition) in scanner.rules() {
             let mode = modes[usize::from(rule)];
             let Some(filter) = Filter::for_rule(&definition.finds).filter(|_| mode != Mode::Disabled) else { continue };
-            let source = Source { caller: &self.caller, request: self.request, is_answer: is_response };
+            let source = Source { caller: &self.caller, request: self.request, is_response };
             let inputs = texts.iter().filter(|one| !(one.is_tool && matches!(filter, Filter::Names(_))));
-            let texts: Vec<Text<'_>> = inputs.map(|one| Text { text: &one.text, member: &one.member }).collect();
+            let texts: Vec<Text<'_>> = inputs.map(|one| Text { text: &one.text, field: &one.field }).collect();
             match self.services.check(filter, &texts, source).await {
                 Ok(verdicts) => {
-                    if verdicts.iter().any(|verdict| matches!(verdict, Verdict::InPart(_))) {
+                    if verdicts.iter().any(|verdict| matches!(verdict, Verdict::Partial(_))) {
                         let service = filter.service();
                         let rejects = mode.is_enforcing() && service.beyond != Some(UnreadablePolicy::Pass);
                         if rejects && is_response {
                             return Err(Error::RulesUnavailable);
                         }
-                        all.unread.push((
+                        all.unchecked.push((
                             name.clone(),
                             rejects.then(|| service.new_characters_max.unwrap_or(NEW_CHARACTERS_MAX)),
                         ));
                     }
                     for (Text { text, .. }, verdict) in texts.into_iter().zip(verdicts) {
-                        let verdict = if let Verdict::InPart(part) = verdict { *part } else { verdict };
+                        let verdict = if let Verdict::Partial(part) = verdict { *part } else { verdict };
                         if verdict != Verdict::Clean {
-                            all.of_texts.entry(text.to_owned()).or_default().push((rule, verdict));
+                            all.by_text.entry(text.to_owned()).or_default().push((rule, verdict));
                         }
                     }
                 }
@@ -137,7 +137,7 @@ pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
             static STATE: std::sync::LazyLock<RandomState> = std::sync::LazyLock::new(RandomState::new);
             if text.chars().any(char::is_alphanumeric) && self.1.insert(STATE.hash_one(text)) {
                 let field = place.member.chars().take(FIELD_NAME_CHARS_MAX).collect();
-                self.0.push(FilterInput { text: text.to_owned(), member: field, is_tool: self.2.contains(text) });
+                self.0.push(FilterInput { text: text.to_owned(), field, is_tool: self.2.contains(text) });
             }
             None
         }
@@ -175,7 +175,7 @@ impl Verdicts {
     ///
     /// Returns [`Error::Rule`] if such a rule rejects requests that it cannot check completely.
     pub(super) fn record_unchecked(&self, findings: &mut Findings) -> Result<(), Error> {
-        for (rule, limit) in &self.unread {
+        for (rule, limit) in &self.unchecked {
             findings
                 .add(&format!("{rule}_not_read").into(), if limit.is_some() { Mode::Enforce } else { Mode::Monitor });
             if let Some(limit) = limit {
@@ -192,12 +192,12 @@ impl Verdicts {
 
     /// Returns the matches of external guardrails in a text, regardless of the rules' modes.
     pub(super) fn matches<'a>(&'a self, text: &'a str, scanner: &'a Scanner) -> impl Iterator<Item = RuleMatch> + 'a {
-        let verdicts = self.of_texts.get(text).into_iter().flatten();
+        let verdicts = self.by_text.get(text).into_iter().flatten();
         let found = verdicts.flat_map(|(rule, verdict)| {
             let matches = if let Verdict::Found(matches) = verdict { &matches[..] } else { &[] };
-            matches.iter().map(|one| RuleMatch { rule: *rule, at: one.range.clone() })
+            matches.iter().map(|one| RuleMatch { rule: *rule, range: one.range.clone() })
         });
-        found.filter(move |found| !scanner.allows(found.rule, &text[found.at.clone()]))
+        found.filter(move |found| !scanner.allows(found.rule, &text[found.range.clone()]))
     }
 
     /// Returns the combined outcome for a text and adds its matches to `findings`.
@@ -210,16 +210,16 @@ impl Verdicts {
         let mut found = Vec::new();
         let mut kinds = Vec::new();
         let mut changed = None;
-        for (rule, verdict) in self.of_texts.get(text).into_iter().flatten() {
+        for (rule, verdict) in self.by_text.get(text).into_iter().flatten() {
             let mode = modes[usize::from(*rule)];
             let name = scanner.name(*rule);
             match verdict {
-                Verdict::Clean | Verdict::InPart(_) => {}
+                Verdict::Clean | Verdict::Partial(_) => {}
                 Verdict::Found(matches) => {
                     for one in matches.iter().filter(|one| !scanner.allows(*rule, &text[one.range.clone()])) {
                         findings.add(name, mode);
                         if mode.is_enforcing() {
-                            found.push(RuleMatch { rule: *rule, at: one.range.clone() });
+                            found.push(RuleMatch { rule: *rule, range: one.range.clone() });
                             kinds.push((one.range.start, one.kind.clone()));
                         }
                     }

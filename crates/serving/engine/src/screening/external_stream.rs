@@ -35,9 +35,9 @@ pub struct ExternalFilterStream {
     counts: Arc<ResponseCounts>,
     /// The matches that the external guardrails found.
     findings: Findings,
-    late_end: DeferredCompletion,
+    completion: DeferredCompletion,
     /// Tracks the stream's state, so that a valid ending can be written if the stream is blocked midway.
-    ends: StreamScreener,
+    end_tracker: StreamScreener,
     wire: Wire,
     /// Converts events to a JSON array for a client that requested that format.
     framing: Option<Framing>,
@@ -46,8 +46,8 @@ pub struct ExternalFilterStream {
     events: String,
     texts: BTreeMap<TextId, String>,
     /// The complete texts in the buffered events: tool arguments, and repetitions of text that was streamed earlier.
-    whole: BTreeSet<String>,
-    asking: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
+    complete_texts: BTreeSet<String>,
+    pending_check: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
 }
 
 impl std::fmt::Debug for ExternalFilterStream {
@@ -75,15 +75,15 @@ impl ExternalFilterStream {
             rules,
             counts,
             findings: Findings::default(),
-            late_end: completion,
-            ends,
+            completion,
+            end_tracker: ends,
             wire,
             framing,
             id,
             events,
             texts,
-            whole,
-            asking: None,
+            complete_texts: whole,
+            pending_check: None,
         }
     }
 
@@ -93,11 +93,11 @@ impl ExternalFilterStream {
         for data in events.lines().filter_map(|line| line.strip_prefix("data:")) {
             let data = data.trim();
             let found = stream::find_chunks(self.wire, data);
-            is_over |= data == "[DONE]" || found.ends != EndedTexts::Others;
+            is_over |= data == "[DONE]" || found.ended != EndedTexts::Others;
             strings::visit_event(
                 data,
-                &found.pieces,
-                &mut EventTextCollector { texts: &mut self.texts, whole: &mut self.whole },
+                &found.chunks,
+                &mut EventTextCollector { texts: &mut self.texts, complete_texts: &mut self.complete_texts },
             );
         }
         self.events.push_str(events);
@@ -111,11 +111,12 @@ impl ExternalFilterStream {
 
     fn start_check(&mut self) {
         // Some API formats repeat a text in full when it ends. Deduplicate, so that the text gets a single verdict.
-        let texts: BTreeSet<&String> = self.texts.values().chain(&self.whole).filter(|text| !text.is_empty()).collect();
+        let texts: BTreeSet<&String> =
+            self.texts.values().chain(&self.complete_texts).filter(|text| !text.is_empty()).collect();
         let rules = self.rules.clone();
         let texts = texts.into_iter().map(|text| FilterInput::from_text(text)).collect();
-        self.asking = Some(Box::pin(async move {
-            let Some(external) = &rules.outside else { return Ok(Verdicts::default()) };
+        self.pending_check = Some(Box::pin(async move {
+            let Some(external) = &rules.external else { return Ok(Verdicts::default()) };
             external.check((&rules.scanner, &rules.modes), true, texts).await
         }));
     }
@@ -124,7 +125,7 @@ impl ExternalFilterStream {
     fn release(&mut self, verdicts: &Verdicts) -> Result<Bytes, BlockReason> {
         let events = std::mem::take(&mut self.events);
         let texts = std::mem::take(&mut self.texts);
-        self.whole.clear();
+        self.complete_texts.clear();
         let mut findings = Findings::default();
         let mut changed = BTreeMap::new();
         let mut blocked = None;
@@ -139,7 +140,7 @@ impl ExternalFilterStream {
         self.findings.extend(findings);
         if let Some(rule) = blocked {
             let rule = self.rules.scanner.name(rule).clone();
-            self.counts.record_block(&rule, self.rules.outside.as_ref().and_then(|external| external.caller.team));
+            self.counts.record_block(&rule, self.rules.external.as_ref().and_then(|external| external.caller.team));
             return Err(BlockReason { rule });
         }
         let mut replace = TextReplacer { rules: &self.rules, verdicts, changed: &mut changed, blocked: None };
@@ -149,7 +150,7 @@ impl ExternalFilterStream {
                 out.push_str(line);
                 continue;
             };
-            let new = strings::visit_event(data, &stream::find_chunks(self.wire, data).pieces, &mut replace);
+            let new = strings::visit_event(data, &stream::find_chunks(self.wire, data).chunks, &mut replace);
             match new {
                 Some(new) => out.extend(["data: ", &new, "\n"]),
                 None => out.push_str(line),
@@ -158,7 +159,7 @@ impl ExternalFilterStream {
         if let Some(rule) = replace.blocked {
             return Err(BlockReason { rule: self.rules.scanner.name(rule).clone() });
         }
-        self.ends.screen_events(out.into())
+        self.end_tracker.screen_events(out.into())
     }
 
     /// Converts events to the framing that the client requested.
@@ -181,7 +182,7 @@ impl ExternalFilterStream {
         match cause {
             Ok(blocked) => {
                 tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
-                self.ends.finish_blocked(&blocked, 0).into()
+                self.end_tracker.finish_blocked(&blocked, 0).into()
             }
             Err(error) => envelope::event(&error, self.wire.family(), self.id).into(),
         }
@@ -191,13 +192,13 @@ impl ExternalFilterStream {
 /// A visitor that collects the texts in events.
 struct EventTextCollector<'a> {
     texts: &'a mut BTreeMap<TextId, String>,
-    whole: &'a mut BTreeSet<String>,
+    complete_texts: &'a mut BTreeSet<String>,
 }
 
 impl TextVisitor for EventTextCollector<'_> {
     fn visit_text(&mut self, _: &TextContext<'_>, text: &str) -> Option<String> {
         if text.contains(char::is_alphanumeric) {
-            self.whole.insert(text.to_owned());
+            self.complete_texts.insert(text.to_owned());
         }
         None
     }
@@ -246,16 +247,16 @@ impl http_body::Body for ExternalFilterStream {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = &mut *self;
         loop {
-            if let Some(pending_check) = &mut this.asking {
+            if let Some(pending_check) = &mut this.pending_check {
                 let verdicts = ready!(pending_check.as_mut().poll(cx));
-                this.asking = None;
+                this.pending_check = None;
                 let out = match verdicts.map(|verdicts| this.release(&verdicts)) {
                     Ok(Ok(out)) => out,
                     Ok(Err(blocked)) => this.end(Ok(blocked)),
                     Err(error) => this.end(Err(error)),
                 };
                 // If the upstream has ended, this segment contained its last events, so the attempt can complete.
-                this.late_end.complete(&mut this.findings);
+                this.completion.complete(&mut this.findings);
                 let is_last = this.inner.is_none();
                 let out = this.frame_events(out, is_last);
                 if !out.is_empty() {
@@ -263,7 +264,7 @@ impl http_body::Body for ExternalFilterStream {
                 }
             }
             let Some(inner) = &mut this.inner else {
-                this.late_end.complete(&mut this.findings);
+                this.completion.complete(&mut this.findings);
                 let end = this.frame_events(Bytes::new(), true);
                 return Poll::Ready((!end.is_empty()).then(|| Ok(Frame::data(end))));
             };
@@ -295,6 +296,6 @@ impl Drop for ExternalFilterStream {
     fn drop(&mut self) {
         // Drop the relay first, because dropping it ends the attempt.
         self.inner = None;
-        self.late_end.complete(&mut self.findings);
+        self.completion.complete(&mut self.findings);
     }
 }

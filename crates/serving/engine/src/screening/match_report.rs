@@ -59,6 +59,6 @@ pub async fn counts_by_group(
     }
     let counts = all
         .into_iter()
-        .map(|((name, rule, mode), [requests, found])| (name, RuleCount { rule, mode, requests, found }));
+        .map(|((name, rule, mode), [requests, found])| (name, RuleCount { rule, mode, requests, matches: found }));
     Ok(counts.collect())
 }

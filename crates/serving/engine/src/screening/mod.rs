@@ -56,7 +56,7 @@ impl fmt::Debug for RulesDocument {
 /// The guardrail state of this node.
 #[derive(Debug, Default)]
 pub struct Firewall {
-    in_force: RwLock<Arc<ActiveRules>>,
+    active: RwLock<Arc<ActiveRules>>,
     /// Masked examples of recent matches.
     pub examples: Arc<examples::Examples>,
 }
@@ -69,7 +69,7 @@ pub struct ActiveRules {
     /// The compiled rules, or `None` if no rule is active.
     scanner: Option<Arc<Scanner>>,
     /// Whether the cluster has newer rules that this node has not received yet, and some of them block or redact.
-    pub(crate) is_behind: bool,
+    pub(crate) is_stale: bool,
 }
 
 impl Firewall {
@@ -81,15 +81,19 @@ impl Firewall {
     pub fn activate(&self, document: RulesDocument) -> Result<(), BadRule> {
         document.rules.check()?;
         let scanner = if document.rules.is_idle() { None } else { Some(Arc::new(Scanner::new(&document.rules)?)) };
-        self.replace(ActiveRules { document: Some(document), scanner, is_behind: false });
+        self.replace(ActiveRules { document: Some(document), scanner, is_stale: false });
         Ok(())
     }
 
     /// Records whether this node is missing newer rules that the cluster has.
     pub fn set_stale(&self, is_behind: bool) {
         let now = self.active_rules();
-        if now.is_behind != is_behind {
-            self.replace(ActiveRules { document: now.document.clone(), scanner: now.scanner.clone(), is_behind });
+        if now.is_stale != is_behind {
+            self.replace(ActiveRules {
+                document: now.document.clone(),
+                scanner: now.scanner.clone(),
+                is_stale: is_behind,
+            });
         }
     }
 
@@ -100,11 +104,11 @@ impl Firewall {
 
     /// Returns the rules that are currently in effect.
     pub fn active_rules(&self) -> Arc<ActiveRules> {
-        self.in_force.read().clone()
+        self.active.read().clone()
     }
 
     fn replace(&self, active: ActiveRules) {
-        *self.in_force.write() = Arc::new(active);
+        *self.active.write() = Arc::new(active);
     }
 }
 

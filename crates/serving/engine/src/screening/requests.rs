@@ -36,7 +36,7 @@ pub(crate) struct ScreeningResult {
     /// The request body with placeholders, if anything was replaced.
     pub(crate) body: Option<String>,
     /// The rules for the response, or `None` if no rule checks it and no value has to be restored.
-    pub(crate) answer: Option<ResponseRules>,
+    pub(crate) response_rules: Option<ResponseRules>,
 }
 
 /// The reason that a guardrail blocked a request.
@@ -73,12 +73,12 @@ impl Firewall {
     /// Returns [`Error::RulesUnavailable`] while this node lacks rules that other nodes have.
     pub fn screen(&self, subject: RuleSubject<'_>) -> Result<Option<RequestScreen>, Error> {
         let active = self.active_rules();
-        if active.is_behind {
+        if active.is_stale {
             return Err(Error::RulesUnavailable);
         }
         let Some(scanner) = &active.scanner else { return Ok(None) };
         let [request, mut response_modes] =
-            [Direction::Request, Direction::Answer].map(|direction| scanner.modes(subject, direction));
+            [Direction::Request, Direction::Response].map(|direction| scanner.modes(subject, direction));
         let is_idle = [&request, &response_modes].iter().all(|modes| modes.iter().all(|&mode| mode == Mode::Disabled));
         if is_idle {
             return Ok(None);
@@ -97,12 +97,12 @@ impl Firewall {
         let examples = self.examples.clone();
         let RuleSubject { key, team, .. } = subject;
         Ok(Some(RequestScreen {
-            in_force: active,
-            request,
-            answer: response_modes,
+            rules: active,
+            request_modes: request,
+            response_modes,
             key,
             team,
-            is_of_agent: is_coding_agent,
+            is_coding_agent,
             examples,
             is_unreadable: false,
         }))
@@ -112,13 +112,13 @@ impl Firewall {
 /// The rules that apply to one request.
 #[derive(Clone, Debug)]
 pub struct RequestScreen {
-    in_force: Arc<ActiveRules>,
-    request: Modes,
-    answer: Modes,
+    rules: Arc<ActiveRules>,
+    request_modes: Modes,
+    response_modes: Modes,
     key: [u8; 16],
     /// The team whose keys share the same placeholders. A key without a team has its own placeholders.
     team: Option<[u8; 16]>,
-    is_of_agent: bool,
+    is_coding_agent: bool,
     examples: Arc<Examples>,
     /// Whether the request is known to contain content that cannot be scanned, regardless of its body.
     is_unreadable: bool,
@@ -127,13 +127,13 @@ pub struct RequestScreen {
 /// Two screens are equal if they treat the same request in the same way.
 impl PartialEq for RequestScreen {
     fn eq(&self, other: &Self) -> bool {
-        let version = |screen: &Self| screen.in_force.document.as_ref().map(|document| document.number);
+        let version = |screen: &Self| screen.rules.document.as_ref().map(|document| document.number);
         version(self) == version(other)
-            && self.request == other.request
-            && self.answer == other.answer
+            && self.request_modes == other.request_modes
+            && self.response_modes == other.response_modes
             && self.key == other.key
             && self.team == other.team
-            && self.is_of_agent == other.is_of_agent
+            && self.is_coding_agent == other.is_coding_agent
     }
 }
 
@@ -145,12 +145,12 @@ impl RequestScreen {
     /// Returns [`Error::Rule`] if unreadable content is blocked, or [`Error::NotScreened`] if an external guardrail
     /// checks responses.
     pub fn check_live_audio(self) -> Result<Option<Arc<ResponseRules>>, Error> {
-        if self.in_force.scanner.as_ref().is_some_and(|scanner| has_external_rules(scanner, &self.answer)) {
+        if self.rules.scanner.as_ref().is_some_and(|scanner| has_external_rules(scanner, &self.response_modes)) {
             return Err(Error::NotScreened);
         }
         let screened =
             self.with_unreadable().scan(Wire::Chat, b"{}", &Verdicts::default(), &mut Findings::default())?;
-        Ok(screened.answer.map(Arc::new))
+        Ok(screened.response_rules.map(Arc::new))
     }
 
     /// Marks the request as containing content that cannot be scanned.
@@ -170,39 +170,43 @@ impl RequestScreen {
         verdicts: &Verdicts,
         findings: &mut Findings,
     ) -> Result<ScreeningResult, BlockReason> {
-        let (Some(scanner), Ok(text)) = (&self.in_force.scanner, from_utf8(body)) else {
+        let (Some(scanner), Ok(text)) = (&self.rules.scanner, from_utf8(body)) else {
             return Ok(ScreeningResult::default());
         };
-        let secret = self.in_force.document.as_ref().map_or([0; 32], |document| document.secret);
+        let secret = self.rules.document.as_ref().map_or([0; 32], |document| document.secret);
         let secret = Sha256::new().chain_update(secret).chain_update(self.team.unwrap_or(self.key)).finalize().into();
         let mut visitor = RequestVisitor::new(
             scanner,
-            &self.request,
+            &self.request_modes,
             verdicts,
-            Placeholders::new(secret).with_coding_agent(self.is_of_agent),
+            Placeholders::new(secret).with_coding_agent(self.is_coding_agent),
         );
-        visitor.notes_numbers = self.answer.contains(&Mode::Redact);
+        visitor.records_numbers = self.response_modes.contains(&Mode::Redact);
         let mut changed = strings::visit(text, &mut visitor);
-        if visitor.may_have_typed && visitor.acted_on <= REDACTED_MAX && !visitor.values.is_empty() {
+        if visitor.may_have_typed_placeholder
+            && visitor.enforced_matches <= REDACTED_MAX
+            && !visitor.placeholders.is_empty()
+        {
             // Now that all placeholders are known, a second pass can find any that the client typed literally.
-            let mut again = RequestVisitor::new(scanner, &self.request, verdicts, std::mem::take(&mut visitor.values));
+            let mut again =
+                RequestVisitor::new(scanner, &self.request_modes, verdicts, std::mem::take(&mut visitor.placeholders));
             again.escapes = true;
             changed = strings::visit(text, &mut again);
             visitor = again;
         }
         let unreadable = visitor.unreadable + usize::from(self.is_unreadable);
-        let RequestVisitor { values, found, blocked, changed_thoughts, outside, examples, acted_on, .. } = visitor;
-        for (rule, text) in examples {
+        let RequestVisitor { placeholders, match_counts, blocked, changed_reasoning, enforced_matches, .. } = visitor;
+        for (rule, text) in visitor.examples {
             let rule = scanner.name(rule).clone();
             let at_us = base::clock::wall_us();
             self.examples.note(Example { rule, key: self.key, team: self.team, text, at_us });
         }
-        findings.extend(outside);
-        for (rule, count) in (0..).zip(&found) {
-            (0..*count).for_each(|_| findings.add(scanner.name(rule), self.request[usize::from(rule)]));
+        findings.extend(visitor.external_findings);
+        for (rule, count) in (0..).zip(&match_counts) {
+            (0..*count).for_each(|_| findings.add(scanner.name(rule), self.request_modes[usize::from(rule)]));
         }
-        let rules = self.in_force.document.as_ref().map(|document| &document.rules);
-        let enforces = self.request.contains(&Mode::Enforce);
+        let rules = self.rules.document.as_ref().map(|document| &document.rules);
+        let enforces = self.request_modes.contains(&Mode::Enforce);
         let rejects = enforces && rules.is_some_and(|rules| rules.unreadable == Some(UnreadablePolicy::Refuse));
         if unreadable > 0 {
             let mode = if rejects { Mode::Enforce } else { Mode::Monitor };
@@ -211,31 +215,31 @@ impl RequestScreen {
         if let Some(rule) = blocked {
             return Err(BlockReason { rule: scanner.name(rule).clone() });
         }
-        if acted_on > REDACTED_MAX {
+        if enforced_matches > REDACTED_MAX {
             return Err(BlockReason { rule: TOO_MANY_MATCHES.into() });
         }
         if unreadable > 0 && rejects {
             return Err(BlockReason { rule: UNREADABLE.into() });
         }
-        if changed_thoughts {
+        if changed_reasoning {
             findings.add(&REASONING_DROPPED.into(), Mode::Redact);
             let body = changed.as_deref().unwrap_or(text).as_bytes();
             let without = dialects::strip_signatures(wire, body).and_then(|body| String::from_utf8(body).ok());
             changed = without.or(changed);
         }
-        let checks_response = self.answer.iter().any(|&mode| mode != Mode::Disabled);
-        let response_rules = (checks_response || !values.is_empty()).then(|| {
+        let checks_response = self.response_modes.iter().any(|&mode| mode != Mode::Disabled);
+        let response_rules = (checks_response || !placeholders.is_empty()).then(|| {
             let trusted_tools = rules.map(|rules| rules.trusted_tools.clone()).unwrap_or_default();
             ResponseRules {
                 scanner: scanner.clone(),
-                modes: self.answer.clone(),
-                values,
+                modes: self.response_modes.clone(),
+                placeholders,
                 trusted_tools,
-                is_of_agent: self.is_of_agent,
-                outside: None,
+                is_coding_agent: self.is_coding_agent,
+                external: None,
             }
         });
-        Ok(ScreeningResult { body: changed, answer: response_rules })
+        Ok(ScreeningResult { body: changed, response_rules })
     }
 }
 
@@ -244,20 +248,20 @@ struct RequestVisitor<'a> {
     modes: &'a Modes,
     verdicts: &'a Verdicts,
     /// The matches of external guardrails.
-    outside: Findings,
-    values: Placeholders,
+    external_findings: Findings,
+    placeholders: Placeholders,
     /// The match counts, indexed by rule.
-    found: Vec<u32>,
+    match_counts: Vec<u32>,
     /// A masked example per rule, from the last text that matched. The newest content of a conversation comes last.
     examples: BTreeMap<u16, String>,
     /// Whether to record the numbers in the request, because a rule might redact them in the response.
-    notes_numbers: bool,
+    records_numbers: bool,
     blocked: Option<u16>,
     /// The number of matches of rules that redact or block.
-    acted_on: usize,
+    enforced_matches: usize,
     unreadable: usize,
-    changed_thoughts: bool,
-    may_have_typed: bool,
+    changed_reasoning: bool,
+    may_have_typed_placeholder: bool,
     /// Whether to escape text typed by the client that equals one of this request's placeholders.
     escapes: bool,
 }
@@ -268,22 +272,22 @@ impl<'a> RequestVisitor<'a> {
             scanner,
             modes,
             verdicts,
-            outside: Findings::default(),
-            values,
-            found: vec![0; modes.len()],
+            external_findings: Findings::default(),
+            placeholders: values,
+            match_counts: vec![0; modes.len()],
             examples: BTreeMap::new(),
-            notes_numbers: false,
+            records_numbers: false,
             blocked: None,
-            acted_on: 0,
+            enforced_matches: 0,
             unreadable: 0,
-            changed_thoughts: false,
-            may_have_typed: false,
+            changed_reasoning: false,
+            may_have_typed_placeholder: false,
             escapes: false,
         }
     }
 
     fn record_examples(&mut self, text: &str, member: &str, found: impl Iterator<Item = RuleMatch>) {
-        let last: BTreeMap<_, _> = found.map(|RuleMatch { rule, at }| (rule, at)).collect();
+        let last: BTreeMap<_, _> = found.map(|RuleMatch { rule, range: at }| (rule, at)).collect();
         self.examples.extend(last.into_iter().map(|(rule, at)| (rule, mask_match(text, at, member))));
     }
 }
@@ -291,7 +295,7 @@ impl<'a> RequestVisitor<'a> {
 impl TextVisitor for RequestVisitor<'_> {
     fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
         let (others, kinds, changed) =
-            match self.verdicts.outcome_for(text, (self.scanner, self.modes), &mut self.outside) {
+            match self.verdicts.outcome_for(text, (self.scanner, self.modes), &mut self.external_findings) {
                 Outcome::Blocked(rule) => {
                     self.blocked.get_or_insert(rule);
                     return None;
@@ -299,8 +303,8 @@ impl TextVisitor for RequestVisitor<'_> {
                 Outcome::Text { found, kinds, changed } => (found, kinds, changed),
             };
         self.record_examples(text, &place.member, self.verdicts.matches(text, self.scanner));
-        if self.notes_numbers {
-            self.values.record_numbers(text);
+        if self.records_numbers {
+            self.placeholders.record_numbers(text);
         }
         // The match positions refer to the original text, so they do not apply to a replacement.
         let others = if changed.is_some() { Vec::new() } else { others };
@@ -310,56 +314,56 @@ impl TextVisitor for RequestVisitor<'_> {
             found.extend(self.scanner.match_end_user(self.modes, text, &place.member));
         }
         for found in &found {
-            self.found[usize::from(found.rule)] += 1;
+            self.match_counts[usize::from(found.rule)] += 1;
         }
         self.record_examples(text, &place.member, found.iter().cloned());
         let mut edits = Vec::new();
         let is_acting = |found: &RuleMatch| self.modes[usize::from(found.rule)].is_enforcing();
         let mut acting: Vec<RuleMatch> = found.into_iter().filter(is_acting).chain(others).collect();
-        self.acted_on += acting.len();
-        if self.acted_on > REDACTED_MAX {
+        self.enforced_matches += acting.len();
+        if self.enforced_matches > REDACTED_MAX {
             return None;
         }
-        acting.sort_by_key(|found| found.at.start);
+        acting.sort_by_key(|found| found.range.start);
         for (at, rule) in merge_overlaps(&acting, self.modes) {
             match self.modes[usize::from(rule)] {
                 Mode::Enforce => _ = self.blocked.get_or_insert(rule),
-                Mode::Redact if place.thought == Some(ReasoningStatus::Sealed) => self.changed_thoughts = true,
+                Mode::Redact if place.reasoning == Some(ReasoningStatus::Sealed) => self.changed_reasoning = true,
                 Mode::Redact => {
                     let kind = kinds.iter().find(|(start, _)| *start == at.start).map(|(_, kind)| kind);
                     let is_external = self.scanner.is_external(rule);
                     let name = kind.filter(|_| is_external).unwrap_or_else(|| self.scanner.name(rule));
                     let class = self.scanner.class(rule);
-                    for at in self.values.split_match(text, at) {
-                        edits.push((at.clone(), self.values.redact(name, class, &text[at]).to_owned()));
+                    for at in self.placeholders.split_match(text, at) {
+                        edits.push((at.clone(), self.placeholders.redact(name, class, &text[at]).to_owned()));
                     }
                 }
                 Mode::Disabled | Mode::Monitor => {}
             }
         }
         if place.tool.is_some() {
-            self.values.redact_known(text, &mut edits);
+            self.placeholders.redact_known(text, &mut edits);
         }
         // Placeholders in tool arguments were written by the model, not typed by the client.
-        if place.thought.is_none() && place.tool.is_none() && text.contains('<') {
+        if place.reasoning.is_none() && place.tool.is_none() && text.contains('<') {
             if self.escapes {
                 let redacted = edits.len();
-                for at in self.values.find_literals(text) {
+                for at in self.placeholders.find_literals(text) {
                     let next = edits[..redacted].partition_point(|(other, _)| other.end <= at.start);
                     if edits[..redacted].get(next).is_none_or(|(other, _)| at.end <= other.start) {
-                        edits.push((at.clone(), self.values.escape_literal(&text[at])));
+                        edits.push((at.clone(), self.placeholders.escape_literal(&text[at])));
                     }
                 }
                 edits.sort_by_key(|(at, _)| at.start);
             } else {
-                self.may_have_typed |= text.contains("_") && text.contains('>');
+                self.may_have_typed_placeholder |= text.contains("_") && text.contains('>');
             }
         }
         if changed.is_none() && edits.is_empty() {
             return None;
         }
         let sent = strings::apply_edits(text, &edits);
-        self.values.record_urls(&sent);
+        self.placeholders.record_urls(&sent);
         Some(sent)
     }
 
@@ -381,15 +385,15 @@ pub async fn screen(
     external: impl FnOnce() -> ExternalFilters,
     findings: &mut Findings,
 ) -> Result<(Option<String>, Option<Arc<ResponseRules>>), Error> {
-    let Some(scanner) = screen.in_force.scanner.clone() else { return Ok((None, None)) };
+    let Some(scanner) = screen.rules.scanner.clone() else { return Ok((None, None)) };
     let [request_modes, response_modes] =
-        [&screen.request, &screen.answer].map(|modes| has_external_rules(&scanner, modes));
+        [&screen.request_modes, &screen.response_modes].map(|modes| has_external_rules(&scanner, modes));
     let external = (request_modes || response_modes).then(external);
     let verdicts = match &external {
         Some(external) if request_modes => {
             let read = |body: &[u8]| std::str::from_utf8(body).map(collect_texts).unwrap_or_default();
             let texts = off_reactor(body, read).await?;
-            external.check((&scanner, &screen.request), false, texts).await?
+            external.check((&scanner, &screen.request_modes), false, texts).await?
         }
         _ => Verdicts::default(),
     };
@@ -400,7 +404,7 @@ pub async fn screen(
     })
     .await?;
     findings.extend(found);
-    let ScreeningResult { body, answer: response_rules } = outcome?;
+    let ScreeningResult { body, response_rules } = outcome?;
     let external = external.filter(|_| response_modes);
-    Ok((body, response_rules.map(|response_rules| Arc::new(ResponseRules { outside: external, ..response_rules }))))
+    Ok((body, response_rules.map(|response_rules| Arc::new(ResponseRules { external, ..response_rules }))))
 }

@@ -21,12 +21,12 @@ pub struct ResponseRules {
     pub(crate) scanner: Arc<Scanner>,
     pub(crate) modes: Modes,
     /// The values that were redacted from the request, with their placeholders.
-    pub(crate) values: Placeholders,
+    pub(crate) placeholders: Placeholders,
     pub(crate) trusted_tools: BTreeSet<String>,
     /// Whether the client is a coding agent, in which case all of its tools are trusted.
-    pub(crate) is_of_agent: bool,
+    pub(crate) is_coding_agent: bool,
     /// The external guardrails that check the response.
-    pub outside: Option<ExternalFilters>,
+    pub external: Option<ExternalFilters>,
 }
 
 impl ResponseRules {
@@ -35,10 +35,10 @@ impl ResponseRules {
         Self {
             scanner: Arc::default(),
             modes: Arc::default(),
-            values: Placeholders::default(),
+            placeholders: Placeholders::default(),
             trusted_tools: BTreeSet::new(),
-            is_of_agent: false,
-            outside: None,
+            is_coding_agent: false,
+            external: None,
         }
     }
 
@@ -50,8 +50,10 @@ impl ResponseRules {
     /// Returns the destination of a response text: a signed reasoning block, a tool or the client.
     pub(super) fn destination(&self, is_reasoning: bool, tool: Option<&str>) -> TextDestination {
         match tool {
-            _ if is_reasoning => TextDestination::Sealed,
-            Some(tool) => TextDestination::ToTool { is_trusted: self.is_of_agent || self.trusted_tools.contains(tool) },
+            _ if is_reasoning => TextDestination::Signed,
+            Some(tool) => {
+                TextDestination::ToTool { is_trusted: self.is_coding_agent || self.trusted_tools.contains(tool) }
+            }
             None => TextDestination::ToClient,
         }
     }
@@ -71,7 +73,7 @@ impl ResponseRules {
         findings: &'a mut Findings,
     ) -> BoxFuture<'a, Result<Option<String>, ScreeningError>> {
         Box::pin(async move {
-            let verdicts = match &self.outside {
+            let verdicts = match &self.external {
                 Some(external) => external.check((&self.scanner, &self.modes), true, collect_texts(body)).await?,
                 None => Verdicts::default(),
             };
@@ -110,14 +112,14 @@ impl ResponseRules {
                 let others = self.scanner.find(&self.modes, text, "");
                 let mut edits = Vec::new();
                 for (at, rule) in merge_overlaps(&found, &self.modes) {
-                    if others.iter().any(|other| other.at.start < at.end && at.start < other.at.end) {
+                    if others.iter().any(|other| other.range.start < at.end && at.start < other.range.end) {
                         continue;
                     }
                     if self.modes[usize::from(rule)] == Mode::Enforce {
                         return Err(rule);
                     }
                     let kind = kinds.iter().find(|(start, _)| *start == at.start).map_or("found", |(_, kind)| kind);
-                    edits.push((at.clone(), self.values.response_replacement(kind, &text[at])));
+                    edits.push((at.clone(), self.placeholders.response_replacement(kind, &text[at])));
                 }
                 Ok(Cow::Owned(strings::apply_edits(text, &edits)))
             }
@@ -131,7 +133,7 @@ pub enum ScreeningError {
     /// A rule blocked the response.
     Blocked(BlockReason),
     /// The response could not be checked.
-    Unknown(Error),
+    Unchecked(Error),
 }
 
 impl From<BlockReason> for ScreeningError {
@@ -142,7 +144,7 @@ impl From<BlockReason> for ScreeningError {
 
 impl From<Error> for ScreeningError {
     fn from(error: Error) -> Self {
-        Self::Unknown(error)
+        Self::Unchecked(error)
     }
 }
 
@@ -150,7 +152,7 @@ impl From<ScreeningError> for Error {
     fn from(cause: ScreeningError) -> Self {
         match cause {
             ScreeningError::Blocked(blocked) => blocked.into(),
-            ScreeningError::Unknown(error) => error,
+            ScreeningError::Unchecked(error) => error,
         }
     }
 }
@@ -173,7 +175,7 @@ impl TextVisitor for ResponseVisitor<'_> {
                 return None;
             }
         };
-        if rules.values.is_empty() && !rules.can_modify_or_block() {
+        if rules.placeholders.is_empty() && !rules.can_modify_or_block() {
             // Nothing can change the text, so only count the matches.
             rules
                 .scanner
@@ -182,21 +184,21 @@ impl TextVisitor for ResponseVisitor<'_> {
                 .for_each(|found| rules.record_match(found.rule, findings));
             return (screened != text).then(|| screened.into_owned());
         }
-        let destination = rules.destination(place.thought.is_some(), place.tool.as_deref());
+        let destination = rules.destination(place.reasoning.is_some(), place.tool.as_deref());
         let mut filter = ResponseFilter::new(rules.scanner.clone(), rules.modes.clone(), destination);
         let mut out = String::new();
         let mut is_changed = screened != text;
         let mut write = |step: FilterEvent<'_>| match step {
-            FilterEvent::Same(text) => out.push_str(text),
-            FilterEvent::Other { text, .. } => {
+            FilterEvent::Unchanged(text) => out.push_str(text),
+            FilterEvent::Replaced { text, .. } => {
                 is_changed = true;
                 out.push_str(text);
             }
             FilterEvent::Found(rule) => rules.record_match(rule, findings),
             FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
-        filter.push(&rules.values, &screened, &place.member, &mut write);
-        filter.finish(&rules.values, &place.member, &mut write);
+        filter.push(&rules.placeholders, &screened, &place.member, &mut write);
+        filter.finish(&rules.placeholders, &place.member, &mut write);
         is_changed.then_some(out)
     }
 

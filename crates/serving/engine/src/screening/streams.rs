@@ -27,19 +27,19 @@ pub struct StreamScreener {
     /// The names of the tools being called, by choice and part.
     tools: BTreeMap<(u64, u64), String>,
     /// The number of events that were inserted, by which later sequence numbers must be shifted.
-    added: u64,
+    inserted_events: u64,
     /// The open content block, in API formats that have blocks.
-    open: Option<u64>,
+    open_block: Option<u64>,
     /// The last event that was forwarded.
-    last: String,
+    last_event: String,
     /// The initial response object, in API formats that have one.
-    begun: Option<String>,
+    initial_response: Option<String>,
     pub findings: Findings,
     /// Whether any text chunks have been seen. Complete texts at the end of the stream repeat these chunks, which were
     /// already counted.
-    has_pieces: bool,
+    has_chunks: bool,
     /// The output that preceded the blocked event in the same batch of events.
-    before: String,
+    output_before_block: String,
 }
 
 /// A text that can still receive more chunks.
@@ -64,13 +64,13 @@ impl StreamScreener {
             is_array,
             lanes: BTreeMap::new(),
             tools: BTreeMap::new(),
-            added: 0,
-            open: None,
-            last: String::new(),
-            begun: None,
+            inserted_events: 0,
+            open_block: None,
+            last_event: String::new(),
+            initial_response: None,
             findings: Findings::default(),
-            has_pieces: false,
-            before: String::new(),
+            has_chunks: false,
+            output_before_block: String::new(),
         }
     }
 
@@ -85,7 +85,7 @@ impl StreamScreener {
         let mut out = String::with_capacity(text.len() + 64);
         let outcome = self.screen_each(text, &mut out);
         if outcome.is_err() {
-            self.before = std::mem::take(&mut out);
+            self.output_before_block = std::mem::take(&mut out);
         }
         outcome.map(|()| out.into())
     }
@@ -138,7 +138,7 @@ impl StreamScreener {
 
     /// Returns the response rules if external guardrails check this response.
     pub fn external_rules(&self) -> Option<Arc<ResponseRules>> {
-        self.rules.outside.is_some().then(|| self.rules.clone())
+        self.rules.external.is_some().then(|| self.rules.clone())
     }
 
     /// Screens the assembled response of a stream, so that it matches what the client received.
@@ -155,19 +155,25 @@ impl StreamScreener {
         choices.sort_unstable();
         choices.dedup();
         // Add an SSE comment that names the rule for human readers.
-        let mut out = std::mem::take(&mut self.before);
-        if self.wire.family().vendor().takes_comments {
+        let mut out = std::mem::take(&mut self.output_before_block);
+        if self.wire.family().vendor().ignores_sse_comments {
             out.extend([": firewall_blocked ", &by.rule, "\n\n"]);
         }
-        let end =
-            stream::content_filter_events(self.wire, &self.last, self.open, &choices, self.begun.as_deref(), written);
+        let end = stream::content_filter_events(
+            self.wire,
+            &self.last_event,
+            self.open_block,
+            &choices,
+            self.initial_response.as_deref(),
+            written,
+        );
         for (name, data) in end {
             if self.is_array {
                 // The comma before the withheld event may already have been written.
                 let is_begun = out.trim_end().ends_with([',', '[']);
                 let before = if is_begun {
                     ""
-                } else if self.last.is_empty() {
+                } else if self.last_event.is_empty() {
                     "["
                 } else {
                     ",\r\n"
@@ -206,32 +212,32 @@ impl StreamScreener {
         }
         let found = stream::find_chunks(self.wire, event);
         // Some servers send an empty chunk for one text along with each chunk of another. That must not end any text.
-        let has_content = !found.tools.is_empty() || found.pieces.iter().any(|(at, _)| at.len() > 2);
+        let has_content = !found.tools.is_empty() || found.chunks.iter().any(|(at, _)| at.len() > 2);
         for (choice, part, name) in found.tools {
             self.tools.insert((choice, part), name);
         }
-        if self.begun.is_none() {
-            self.begun = stream::initial_response(self.wire, event);
+        if self.initial_response.is_none() {
+            self.initial_response = stream::initial_response(self.wire, event);
         }
-        let lanes: Vec<TextId> = found.pieces.iter().map(|(_, lane)| *lane).collect();
-        if has_content || found.ends != EndedTexts::Others {
-            self.flush_texts(&lanes, found.ends, added)?;
+        let lanes: Vec<TextId> = found.chunks.iter().map(|(_, lane)| *lane).collect();
+        if has_content || found.ended != EndedTexts::Others {
+            self.flush_texts(&lanes, found.ended, added)?;
         }
-        self.has_pieces |= !lanes.is_empty();
+        self.has_chunks |= !lanes.is_empty();
         let rules = self.rules.clone();
         let none = Verdicts::default();
         let mut repeated = Findings::default();
-        let is_repeated = self.wire == Wire::Responses && self.has_pieces && lanes.is_empty();
+        let is_repeated = self.wire == Wire::Responses && self.has_chunks && lanes.is_empty();
         let findings = if is_repeated { &mut repeated } else { &mut self.findings };
         let mut visitor = EventVisitor {
-            whole: ResponseVisitor { rules: &rules, verdicts: &none, findings, blocked: None },
+            response_visitor: ResponseVisitor { rules: &rules, verdicts: &none, findings, blocked: None },
             lanes: &mut self.lanes,
             tools: &self.tools,
-            ends: found.ends,
+            ends: found.ended,
             event,
         };
-        let mut changed = strings::visit_event(event, &found.pieces, &mut visitor);
-        let blocked = visitor.whole.blocked;
+        let mut changed = strings::visit_event(event, &found.chunks, &mut visitor);
+        let blocked = visitor.response_visitor.blocked;
         if let Some(rule) = blocked {
             return Err(BlockReason { rule: rules.scanner.name(rule).clone() });
         }
@@ -239,17 +245,17 @@ impl StreamScreener {
             changed = changed.map(|event| stream::strip_logprobs(self.wire, &event).unwrap_or(event));
         }
         let forwarded = changed.as_deref().unwrap_or(event);
-        if self.added > 0
+        if self.inserted_events > 0
             && let Some((at, number)) = stream::sequence_number(self.wire, forwarded)
         {
-            let number = (number + self.added).to_string();
+            let number = (number + self.inserted_events).to_string();
             changed = Some([&forwarded[..at.start], &number, &forwarded[at.end..]].concat());
         }
         if let Some((block, is_start)) = found.block {
-            self.open = is_start.then_some(block);
+            self.open_block = is_start.then_some(block);
         }
-        self.last.clear();
-        self.last.push_str(changed.as_deref().unwrap_or(event));
+        self.last_event.clear();
+        self.last_event.push_str(changed.as_deref().unwrap_or(event));
         Ok(changed)
     }
 
@@ -285,11 +291,11 @@ impl StreamScreener {
             if let Some((at, _)) = stream::sequence_number(self.wire, &event) {
                 // The inserted event takes the current event's sequence number, and the current event gets the next
                 // one.
-                let last = stream::sequence_number(self.wire, &self.last).map_or(0, |(_, number)| number + 1);
+                let last = stream::sequence_number(self.wire, &self.last_event).map_or(0, |(_, number)| number + 1);
                 event.replace_range(at, &last.to_string());
-                self.last.clone_from(&event);
+                self.last_event.clone_from(&event);
             }
-            self.added += 1;
+            self.inserted_events += 1;
             added.push(event);
         }
         Ok(())
@@ -303,22 +309,22 @@ impl Text {
         let mut out = String::new();
         let mut write = |step: FilterEvent<'_>| match step {
             // Nothing counts after a match that blocks the stream.
-            FilterEvent::Same(text) | FilterEvent::Other { text, .. } => out.push_str(text),
+            FilterEvent::Unchanged(text) | FilterEvent::Replaced { text, .. } => out.push_str(text),
             FilterEvent::Found(rule) => rules.record_match(rule, findings),
             FilterEvent::Blocked(rule) => _ = blocked.get_or_insert(rule),
         };
         match (self, chunk) {
-            (Self::Plain(text), Some(chunk)) => text.push(&rules.values, chunk, "", &mut write),
-            (Self::Plain(text), None) => text.finish(&rules.values, "", &mut write),
-            (Self::Json(text), Some(chunk)) => text.push(&rules.values, chunk, &mut write),
-            (Self::Json(text), None) => text.finish(&rules.values, &mut write),
+            (Self::Plain(text), Some(chunk)) => text.push(&rules.placeholders, chunk, "", &mut write),
+            (Self::Plain(text), None) => text.finish(&rules.placeholders, "", &mut write),
+            (Self::Json(text), Some(chunk)) => text.push(&rules.placeholders, chunk, &mut write),
+            (Self::Json(text), None) => text.finish(&rules.placeholders, &mut write),
         }
         out
     }
 }
 
 struct EventVisitor<'a> {
-    whole: ResponseVisitor<'a>,
+    response_visitor: ResponseVisitor<'a>,
     lanes: &'a mut BTreeMap<TextId, OpenText>,
     tools: &'a BTreeMap<(u64, u64), String>,
     ends: EndedTexts,
@@ -327,32 +333,32 @@ struct EventVisitor<'a> {
 
 impl TextVisitor for EventVisitor<'_> {
     fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String> {
-        self.whole.visit_text(place, text)
+        self.response_visitor.visit_text(place, text)
     }
 
     fn visit_unreadable(&mut self) {}
 
     fn visit_chunk(&mut self, lane: TextId, chunk: &str) -> Option<String> {
-        let rules = self.whole.rules;
+        let rules = self.response_visitor.rules;
         let open = self.lanes.entry(lane).or_insert_with(|| {
-            let tool = match lane.what {
+            let tool = match lane.kind {
                 TextKind::Arguments | TextKind::Input => {
                     Some(self.tools.get(&(lane.choice, lane.part)).map_or("", String::as_str))
                 }
                 _ => None,
             };
-            let destination = rules.destination(lane.what == TextKind::Thought, tool);
+            let destination = rules.destination(lane.kind == TextKind::Reasoning, tool);
             let scanner = rules.scanner.clone();
             let modes = rules.modes.clone();
-            let text = match lane.what {
+            let text = match lane.kind {
                 TextKind::Arguments => Text::Json(JsonFilter::new(scanner, modes, destination)),
                 _ => Text::Plain(ResponseFilter::new(scanner, modes, destination)),
             };
             OpenText { text, event: String::new() }
         });
-        let mut output = open.text.feed(Some(chunk), &mut self.whole);
+        let mut output = open.text.feed(Some(chunk), &mut self.response_visitor);
         if self.ends == EndedTexts::Choice(lane.choice) {
-            output.push_str(&open.text.feed(None, &mut self.whole));
+            output.push_str(&open.text.feed(None, &mut self.response_visitor));
             self.lanes.remove(&lane);
         } else {
             open.event.clear();

@@ -33,7 +33,7 @@ fn look(firewall: &Firewall, wire: Wire, body: &Value) -> (Value, Option<Arc<Res
     let text = body.to_string();
     let screened = screen.scan(wire, text.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap();
     let body = serde_json::from_str(screened.body.as_deref().unwrap_or(&text)).unwrap();
-    (body, screened.answer.map(Arc::new), findings.to_string())
+    (body, screened.response_rules.map(Arc::new), findings.to_string())
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
         prompt_tokens: 1,
         wants_usage: true,
         is_array: false,
-        echo: Vec::new(),
+        echoed_fields: Vec::new(),
         namespaces: Vec::new(),
-        custom: Vec::new(),
+        custom_tools: Vec::new(),
     };
     let mut writer = Writer::new(wire, meta);
     let mut out = Vec::new();
@@ -98,7 +98,7 @@ impl EventInspector for Client {
                 _ => {}
             }
         }
-        EventAction::All
+        EventAction::Forward
     }
 
     fn is_done(&self) -> bool {

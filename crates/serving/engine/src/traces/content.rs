@@ -23,8 +23,8 @@ const QUEUED_BYTES_MAX: usize = 64 << 20;
 pub struct Content {
     wire: Wire,
     text: Bytes,
-    is_answer: bool,
-    _room: OwnedSemaphorePermit,
+    is_response: bool,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Content {
@@ -34,7 +34,7 @@ impl Content {
 
     /// Converts the content to span attributes.
     pub(super) fn attributes(&self) -> Vec<(&'static str, String)> {
-        if self.is_answer {
+        if self.is_response {
             let response = otel_messages::from_response(self.wire, &self.text);
             return response.map(|text| ("gen_ai.output.messages", text)).into_iter().collect();
         }
@@ -58,7 +58,7 @@ impl ContentBudget {
     pub(super) fn reserve(&self, wire: Wire, text: Bytes, is_response: bool) -> Option<Content> {
         let bytes = u32::try_from(text.len()).ok().filter(|_| text.len() <= TEXT_MAX)?;
         let permit = self.0.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Content { wire, text, is_answer: is_response, _room: permit })
+        Some(Content { wire, text, is_response, _permit: permit })
     }
 }
 

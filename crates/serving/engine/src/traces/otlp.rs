@@ -137,8 +137,8 @@ fn encode_batch(spans: &[Span]) -> Vec<u8> {
     // This offset converts boot clock times to wall-clock times.
     let epoch_us = wall_us().saturating_sub(boot_us());
     let service = [
-        ("service.name", AttributeValue::Word("tokligence-gateway")),
-        ("service.version", AttributeValue::Word(env!("CARGO_PKG_VERSION"))),
+        ("service.name", AttributeValue::StaticText("tokligence-gateway")),
+        ("service.version", AttributeValue::StaticText(env!("CARGO_PKG_VERSION"))),
     ];
     let mut text = Vec::with_capacity(200 + spans.len() * 800);
     text.extend_from_slice(br#"{"resourceSpans":[{"resource":{"attributes":"#);
@@ -178,7 +178,7 @@ fn put_span(text: &mut Vec<u8>, span: &Span, epoch_us: u64) {
     text.extend_from_slice(br#","kind":"#);
     put_number(text, span.kind as u64);
     for (name, us) in
-        [(&br#","startTimeUnixNano":""#[..], span.began_us), (&br#"","endTimeUnixNano":""#[..], span.ended_us)]
+        [(&br#","startTimeUnixNano":""#[..], span.started_us), (&br#"","endTimeUnixNano":""#[..], span.ended_us)]
     {
         text.extend_from_slice(name);
         put_number(text, (epoch_us + us) * 1_000);
@@ -193,7 +193,7 @@ fn put_attributes(text: &mut Vec<u8>, attributes: &[Attribute]) {
     for (name, value) in attributes {
         match value {
             AttributeValue::Text(word) => put_string_attribute(text, name, word),
-            AttributeValue::Word(word) => put_string_attribute(text, name, word),
+            AttributeValue::StaticText(word) => put_string_attribute(text, name, word),
             AttributeValue::Content(content) => {
                 content.attributes().iter().for_each(|(name, value)| put_string_attribute(text, name, value))
             }
@@ -259,11 +259,11 @@ mod tests {
             parent: None,
             name: ("chat", Some("\"x\"\n".into())),
             kind: SpanKind::Client,
-            began_us: 5,
+            started_us: 5,
             ended_us: 1_005,
             attributes: vec![
                 ("a", AttributeValue::Text("t\\".into())),
-                ("b", AttributeValue::Word("w")),
+                ("b", AttributeValue::StaticText("w")),
                 ("c", AttributeValue::Number(7)),
                 ("d", AttributeValue::Request(id)),
             ],

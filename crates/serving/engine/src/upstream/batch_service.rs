@@ -24,7 +24,7 @@ impl Target {
     pub fn may_have_batch_service(&self) -> bool {
         matches!(self.dialect, Dialect::Openai | Dialect::Anthropic)
             && self.cloud.is_none()
-            && matches!(&self.place, TargetLocation::Http { base, .. } if base.query().is_none())
+            && matches!(&self.address, TargetLocation::Http { base, .. } if base.query().is_none())
     }
 }
 
@@ -41,7 +41,7 @@ impl Client {
         mut headers: HeaderMap,
         body: Option<Bytes>,
     ) -> Result<UpstreamResponse, BatchServiceError> {
-        let TargetLocation::Http { base, credentials } = &target.place else {
+        let TargetLocation::Http { base, credentials } = &target.address else {
             return Err(BatchServiceError::NoBaseUrl);
         };
         let credential = credentials.active().credential;

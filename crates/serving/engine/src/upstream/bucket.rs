@@ -33,7 +33,7 @@ pub struct Bucket {
 #[derive(Debug)]
 enum Keys {
     Configured(AuthSecret),
-    OfMachine(Arc<CloudIdentity>),
+    MachineIdentity(Arc<CloudIdentity>),
 }
 
 /// The error for a bucket setting in `[batches]` that cannot be used.
@@ -69,7 +69,7 @@ impl Bucket {
         let url = Url::parse(&batches.s3_url)
             .map_err(|cause| BucketConfigError { key: "s3_url", cause: cause.to_string() })?;
         let keys = if batches.s3_access_key_id.is_empty() {
-            Keys::OfMachine(client.identity_for_s3(&batches.s3_region, &config.cloud_variables))
+            Keys::MachineIdentity(client.identity_for_s3(&batches.s3_region, &config.cloud_variables))
         } else {
             let id = batches
                 .s3_access_key_id
@@ -143,9 +143,9 @@ impl Bucket {
         let signed = SignableRequest { url: &url, region: &self.region, service: "s3", body_hash: &hash };
         let is_signed = match &self.keys {
             Keys::Configured(proof) => proof.authorize(method.as_str(), &signed, headers),
-            Keys::OfMachine(identity) => {
+            Keys::MachineIdentity(identity) => {
                 let token = identity.token().await.ok_or("no AWS credentials are available on this machine")?;
-                token.proof.authorize(method.as_str(), &signed, headers)
+                token.secret.authorize(method.as_str(), &signed, headers)
             }
         };
         is_signed.ok_or("the bucket's access key contains characters that are not allowed in an HTTP header")?;

@@ -47,7 +47,7 @@ impl CloudCredential {
     pub(super) fn secret(&self) -> &[u8] {
         match self {
             Self::Key(key) => key.key(),
-            Self::Token(token) => token.proof.sent_secret().as_bytes(),
+            Self::Token(token) => token.secret.sent_secret().as_bytes(),
         }
     }
 }
@@ -105,7 +105,7 @@ impl Client {
     /// Returns the credential for a target. An API key, including one set by command, takes precedence over the
     /// machine's identity.
     pub(super) async fn cloud_credential(&self, target: &Target) -> Result<CloudCredential, Error> {
-        if let TargetLocation::Http { credentials, .. } = &target.place
+        if let TargetLocation::Http { credentials, .. } = &target.address
             && let Some(key) = credentials.active().credential
         {
             return Ok(CloudCredential::Key(key));
@@ -125,7 +125,8 @@ impl Client {
         deadline: Instant,
     ) -> Result<UpstreamResponse, Error> {
         let target = request.target;
-        let keys = if let TargetLocation::Http { credentials, .. } = &target.place { Some(credentials) } else { None };
+        let keys =
+            if let TargetLocation::Http { credentials, .. } = &target.address { Some(credentials) } else { None };
         let (credential, second) = match keys.map(|keys| keys.primary_and_fallback()) {
             Some((Some(first), second)) => (CloudCredential::Key(first), second),
             _ => (self.cloud_credential(target).await?, None),
@@ -144,7 +145,7 @@ impl Client {
         drop(response);
         let again = self.send_once(&request, &other, None, gate.clone(), deadline).await;
         if let (CloudCredential::Key(second), Some(keys)) = (&other, keys) {
-            keys.record_fallback(&target.name, second, gate.lock().passed == GateStatus::TooLate);
+            keys.record_fallback(&target.name, second, gate.lock().status == GateStatus::Expired);
         }
         again
     }
@@ -183,14 +184,14 @@ impl CloudRequest<'_> {
         headers.extend(
             token.quota_project.clone().map(|project| (http::HeaderName::from_static("x-goog-user-project"), project)),
         );
-        let body_hash = match token.proof {
+        let body_hash = match token.secret {
             crate::cloud::AuthSecret::Keys(_) => off_reactor(&self.body.to_bytes(), body_hash).await?,
             crate::cloud::AuthSecret::Bearer(_) => String::new(),
         };
         let service = if self.cloud.api == Cloud::BedrockMantle { "bedrock-mantle" } else { "bedrock" };
         let signed =
             SignableRequest { url: &join_url(base, &path), region: &self.cloud.region, service, body_hash: &body_hash };
-        token.proof.authorize_post(&signed, &mut headers).ok_or(Error::UpstreamToken)?;
+        token.secret.authorize_post(&signed, &mut headers).ok_or(Error::UpstreamToken)?;
         Ok((base, path, headers))
     }
 

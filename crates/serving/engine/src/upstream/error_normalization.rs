@@ -56,12 +56,12 @@ pub(super) async fn normalize(mut response: UpstreamResponse, family: Family) ->
         response.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
         response.extensions_mut().insert(OutOfCreditMarker);
     }
-    response.map(|rest| reqwest::Body::wrap(PeekedBody { said: Some(peeked), rest }))
+    response.map(|rest| reqwest::Body::wrap(PeekedBody { peeked: Some(peeked), rest }))
 }
 
 /// A body whose beginning has already been read into a buffer.
 struct PeekedBody {
-    said: Option<Bytes>,
+    peeked: Option<Bytes>,
     rest: reqwest::Body,
 }
 
@@ -73,7 +73,7 @@ impl Body for PeekedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, reqwest::Error>>> {
-        match self.said.take().filter(|peeked| !peeked.is_empty()) {
+        match self.peeked.take().filter(|peeked| !peeked.is_empty()) {
             Some(peeked) => Poll::Ready(Some(Ok(Frame::data(peeked)))),
             None => Pin::new(&mut self.rest).poll_frame(context),
         }

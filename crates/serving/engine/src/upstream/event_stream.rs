@@ -31,7 +31,7 @@ struct MalformedStream;
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Message {
     /// The message's string-valued headers.
-    texts: Vec<(String, String)>,
+    headers: Vec<(String, String)>,
     payload: Bytes,
 }
 
@@ -78,7 +78,7 @@ fn take_message(buffer: &mut BytesMut) -> Result<Option<Message>, MalformedStrea
         return Err(MalformedStream);
     }
     let payload = message.split_off(PRELUDE_BYTES + headers_length);
-    Ok(Some(Message { texts: parse_string_headers(&message[PRELUDE_BYTES..]).ok_or(MalformedStream)?, payload }))
+    Ok(Some(Message { headers: parse_string_headers(&message[PRELUDE_BYTES..]).ok_or(MalformedStream)?, payload }))
 }
 
 fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
@@ -100,7 +100,7 @@ fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
 
 /// Converts a message to an Anthropic event. The names are from `ResponseStream` in botocore's bedrock-runtime model.
 fn event(message: &Message) -> Option<Bytes> {
-    let header = |name: &str| message.texts.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let payload = shape::parse_tree(&message.payload[..]).unwrap_or_default();
     let data = match (header(":message-type")?, header(":event-type")) {
         ("event", Some("chunk")) => shape::parse_tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
@@ -145,7 +145,7 @@ mod tests {
             held.extend_from_slice(&[byte]);
             read.extend(take_message(&mut held).unwrap());
         }
-        let first = Message { texts: vec![("str".into(), "some str".into())], payload: "some payload".into() };
+        let first = Message { headers: vec![("str".into(), "some str".into())], payload: "some payload".into() };
         assert_eq!(read, [first, Message { payload: "another test payload".into(), ..Message::default() }]);
     }
 

@@ -38,7 +38,7 @@ pub struct Destination<'a> {
 impl<'a> Destination<'a> {
     /// Returns the base URL, or `None` if the target is not reached over HTTP.
     pub(super) fn base(self) -> Option<&'a Url> {
-        let TargetLocation::Http { base, .. } = &self.target.place else { return None };
+        let TargetLocation::Http { base, .. } = &self.target.address else { return None };
         Some(self.replica.map_or(base, |replica| &replica.base))
     }
 
@@ -127,7 +127,7 @@ impl Client {
             Ok(Err(failure)) => Err(record_failure(target, &gate, &failure)),
             Err(_) => {
                 target.supplier.iter().for_each(|supplier| supplier.record_call(None));
-                target.faults.record_failure(
+                target.failures.record_failure(
                     Cause::Timeout,
                     format!("timed out after {:.0} s", started.elapsed().as_secs_f64()),
                 );
@@ -147,9 +147,9 @@ async fn record_response(target: &Target, mut response: UpstreamResponse, starte
     }
     let status = response.status().as_u16();
     if status >= 500 || status == 401 {
-        target.faults.record_failure(Cause::Status, format!("HTTP status {status}"));
+        target.failures.record_failure(Cause::Status, format!("HTTP status {status}"));
     } else {
-        target.faults.record_success();
+        target.failures.record_success();
     }
     let mut response = error_normalization::normalize(response, target.dialect.family()).await;
     let normalized = if is_cloudflare_error(status) { StatusCode::BAD_GATEWAY } else { response.status() };
@@ -177,16 +177,16 @@ fn record_failure(target: &Target, gate: &SendGate, failure: &CallFailure) -> Er
         FailureKind::IdleClose => return Error::UpstreamClosed,
         // This node is at fault, not the target.
         _ if failure.causes().filter_map(os_error).any(|code| FD_EXHAUSTED_ERRNOS.contains(&code)) => {
-            return Error::NoRoom;
+            return Error::NoFileDescriptors;
         }
         FailureKind::Connect => Error::UpstreamUnreachable,
         FailureKind::Broken if failure.is_timeout() => Error::UpstreamTimeout,
-        FailureKind::Broken => Error::UpstreamCut,
+        FailureKind::Broken => Error::UpstreamInterrupted,
     };
     if failure.is_duplicate {
         gate.mark_duplicate_failure();
     }
     target.supplier.iter().for_each(|supplier| supplier.record_call(None));
-    target.faults.record_failure(Cause::from_failure(failure), failure.root_cause());
+    target.failures.record_failure(Cause::from_failure(failure), failure.root_cause());
     error
 }

@@ -18,13 +18,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyCheckResult {
     /// The provider accepts the key.
-    Good,
+    Accepted,
     /// The provider rejected the key with this HTTP status.
-    Refused(u16),
+    Rejected(u16),
     /// The test is inconclusive, because the provider has no model list or serves it without authentication.
-    Unknown(&'static str),
+    Inconclusive(&'static str),
     /// The provider gave no usable response.
-    Unanswered(String),
+    NoResponse(String),
 }
 
 impl Client {
@@ -32,14 +32,14 @@ impl Client {
     pub async fn check_key(&self, dialect: Dialect, base: &Url, credential: Option<&Credential>) -> KeyCheckResult {
         match self.list_models(dialect, base, credential).await {
             Ok(200..=299) => match self.list_models(dialect, base, None).await {
-                Ok(200..=299) => KeyCheckResult::Unknown("the provider lists its models even without an API key"),
-                _ => KeyCheckResult::Good,
+                Ok(200..=299) => KeyCheckResult::Inconclusive("the provider lists its models even without an API key"),
+                _ => KeyCheckResult::Accepted,
             },
-            Ok(status @ (401 | 403)) => KeyCheckResult::Refused(status),
-            Ok(status) if status == dialect.family().vendor().refuses_key_with => KeyCheckResult::Refused(status),
-            Ok(404 | 405) => KeyCheckResult::Unknown("the provider has no endpoint that lists models"),
-            Ok(status) => KeyCheckResult::Unanswered(format!("the provider returned HTTP status {status}")),
-            Err(cause) => KeyCheckResult::Unanswered(cause),
+            Ok(status @ (401 | 403)) => KeyCheckResult::Rejected(status),
+            Ok(status) if status == dialect.family().vendor().invalid_key_status => KeyCheckResult::Rejected(status),
+            Ok(404 | 405) => KeyCheckResult::Inconclusive("the provider has no endpoint that lists models"),
+            Ok(status) => KeyCheckResult::NoResponse(format!("the provider returned HTTP status {status}")),
+            Err(cause) => KeyCheckResult::NoResponse(cause),
         }
     }
 

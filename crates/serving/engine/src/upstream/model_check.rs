@@ -138,7 +138,7 @@ impl Client {
         } else if wire.is_embedding() {
             Ok(())
         } else {
-            validate_response(call, wire, written.turned, &whole)
+            validate_response(call, wire, written.rewrites, &whole)
         };
         // The body is already masked, but decoding its JSON escapes can reveal another copy of a secret.
         outcome.map_err(|reason| {
@@ -153,7 +153,7 @@ impl Client {
         path: &str,
         (media_type, body): (HeaderValue, Bytes),
     ) -> Result<(UpstreamResponse, SentSecrets), String> {
-        let (base, credentials) = match &target.place {
+        let (base, credentials) = match &target.address {
             TargetLocation::Http { base, credentials } => (base, credentials),
             TargetLocation::Loopback => return Ok((loopback::respond(&body), SentSecrets::default())),
             TargetLocation::Marketplace => {
@@ -180,7 +180,7 @@ impl Client {
     }
 
     async fn post_to_cloud(&self, cloud_request: CloudRequest<'_>) -> Result<(UpstreamResponse, SentSecrets), String> {
-        let failure_reason = || Some(cloud_request.target.identity()?.failure()?.why);
+        let failure_reason = || Some(cloud_request.target.identity()?.failure()?.message);
         let credential = self.cloud_credential(cloud_request.target).await;
         let credential = credential.map_err(|_| {
             format!(

@@ -24,43 +24,45 @@ pub trait Files: std::fmt::Debug + Send + Sync {
 /// An upstream request body: bytes in memory, followed by the files of a form.
 #[derive(Clone, Debug, Default)]
 pub struct Payload {
-    pub pieces: SegmentedBytes,
+    pub segments: SegmentedBytes,
     pub upload: Option<Arc<dyn Files>>,
 }
 
 impl Payload {
     /// Returns the in-memory part as one buffer.
     pub(super) fn to_bytes(&self) -> Bytes {
-        self.pieces.to_bytes()
+        self.segments.to_bytes()
     }
 }
 
 impl From<SegmentedBytes> for Payload {
     fn from(pieces: SegmentedBytes) -> Self {
-        Self { pieces, upload: None }
+        Self { segments: pieces, upload: None }
     }
 }
 
 /// A payload while it is being sent.
 pub(super) struct PayloadBody {
-    pieces: <SegmentedBytes as IntoIterator>::IntoIter,
+    segments: <SegmentedBytes as IntoIterator>::IntoIter,
     upload: Option<Arc<dyn Files>>,
     /// The task that is reading the next block of the files.
     reading: Option<JoinHandle<std::io::Result<Bytes>>>,
-    left: u64,
+    remaining_bytes: u64,
 }
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 impl PayloadBody {
-    pub(super) fn new(Payload { pieces, upload }: Payload) -> Self {
+    pub(super) fn new(Payload { segments: pieces, upload }: Payload) -> Self {
         let left = pieces.len() as u64 + upload.as_ref().map_or(0, |upload| upload.bytes());
-        Self { left, pieces: pieces.into_iter(), upload, reading: None }
+        Self { remaining_bytes: left, segments: pieces.into_iter(), upload, reading: None }
     }
 
     fn poll_upload(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Cause>> {
-        let Some(upload) = self.upload.clone().filter(|_| self.left > 0) else { return Poll::Ready(Ok(None)) };
-        let at = upload.bytes() - self.left;
+        let Some(upload) = self.upload.clone().filter(|_| self.remaining_bytes > 0) else {
+            return Poll::Ready(Ok(None));
+        };
+        let at = upload.bytes() - self.remaining_bytes;
         let reading = self.reading.get_or_insert_with(|| tokio::task::spawn_blocking(move || upload.block_at(at)));
         let block = ready!(Pin::new(reading).poll(cx));
         self.reading = None;
@@ -73,19 +75,19 @@ impl Body for PayloadBody {
     type Error = Cause;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Cause>>> {
-        let piece = match self.pieces.next() {
+        let piece = match self.segments.next() {
             Some(piece) => Some(piece),
             None => ready!(self.poll_upload(cx))?,
         };
-        self.left -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
+        self.remaining_bytes -= piece.as_ref().map_or(0, |piece| piece.len() as u64);
         Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left == 0
+        self.remaining_bytes == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining_bytes)
     }
 }

@@ -37,7 +37,7 @@ fn mask_one_secret(mut response: UpstreamResponse, key: &[u8]) -> UpstreamRespon
         }
     }
     let key = Bytes::copy_from_slice(key);
-    response.map(|body| reqwest::Body::wrap(MaskedBody { body, key, held: BytesMut::new() }))
+    response.map(|body| reqwest::Body::wrap(MaskedBody { body, key, pending: BytesMut::new() }))
 }
 
 /// A body in which every occurrence of a key is masked.
@@ -45,7 +45,7 @@ struct MaskedBody<B> {
     body: B,
     key: Bytes,
     /// The trailing bytes that could be the start of the key. They are held back until more data arrives.
-    held: BytesMut,
+    pending: BytesMut,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
@@ -57,13 +57,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
         loop {
             let next = ready!(Pin::new(&mut this.body).poll_frame(context)).transpose()?;
             let Some(frame) = next else {
-                let rest = this.held.split().freeze();
+                let rest = this.pending.split().freeze();
                 return Poll::Ready((!rest.is_empty()).then(|| Ok(Frame::data(rest))));
             };
             // Trailers are dropped, because clients do not need them.
             let Ok(data) = frame.into_data() else { continue };
-            this.held.extend_from_slice(&data);
-            let passed = drain_masked(&mut this.held, &this.key);
+            this.pending.extend_from_slice(&data);
+            let passed = drain_masked(&mut this.pending, &this.key);
             if !passed.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(passed))));
             }

@@ -61,7 +61,7 @@ impl Client {
         let handshake_response =
             tokio::time::timeout_at(until, sending).await.map_err(|_| Error::UpstreamTimeout)?.map_err(|cause| {
                 let cause = CallFailure::from(cause);
-                target.faults.record_failure(Cause::from_failure(&cause), cause.root_cause());
+                target.failures.record_failure(Cause::from_failure(&cause), cause.root_cause());
                 Error::UpstreamUnreachable
             })?;
         let accepted = handshake_response.headers().get(SEC_WEBSOCKET_ACCEPT);
@@ -87,7 +87,9 @@ impl Client {
         path: &str,
         mut headers: HeaderMap,
     ) -> Result<(Url, HeaderMap, Vec<u8>), Error> {
-        let TargetLocation::Http { base, credentials } = &target.place else { return Err(Error::UpstreamUnreachable) };
+        let TargetLocation::Http { base, credentials } = &target.address else {
+            return Err(Error::UpstreamUnreachable);
+        };
         if let Some(cloud) = &target.cloud {
             let cloud_credential = self.cloud_credential(target).await?;
             let request = CloudRequest { target, cloud, base, path, headers, body: super::Payload::default() };

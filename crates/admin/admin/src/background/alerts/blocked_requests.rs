@@ -25,7 +25,7 @@ const COOLDOWN_US: u64 = 3_600_000_000;
 struct BlockedCount {
     rule: String,
     team: Option<[u8; 16]>,
-    refused: u64,
+    requests: u64,
 }
 
 /// Polls the database for blocked requests and sends their alerts. Runs until the process exits.
@@ -68,13 +68,13 @@ async fn claim_unreported(database: &Database, now_us: u64) -> Result<Vec<Blocke
     let read = |row: &Row| {
         let mut id = [0; 16];
         let team = hex::decode_to_slice(row.text("team")?, &mut id).is_ok().then_some(id);
-        Ok(BlockedCount { rule: row.text("rule")?, team, refused: row.unsigned("untold")? })
+        Ok(BlockedCount { rule: row.text("rule")?, team, requests: row.unsigned("untold")? })
     };
     database.fetch_all(query.bind(now_us).bind(now_us.saturating_sub(COOLDOWN_US))).await?.iter().map(read).collect()
 }
 
 fn alert(blocked: &BlockedCount, now_us: u64) -> Alert {
-    let BlockedCount { rule, team, refused } = blocked;
+    let BlockedCount { rule, team, requests: refused } = blocked;
     let scope = team.map(|team| format!("team:{}", hex::encode(team)));
     let digest = Sha256::digest(format!("firewall_refused {rule} {} {now_us}", scope.as_deref().unwrap_or_default()));
     let id = hex::encode(&digest[..16]);
@@ -107,7 +107,7 @@ mod tests {
             let untold = async |at_us| {
                 let mut untold = claim_unreported(&database, at_us).await.unwrap();
                 untold.sort_by_key(|blocked| blocked.team);
-                untold.into_iter().map(|blocked| (blocked.team, blocked.refused)).collect::<Vec<_>>()
+                untold.into_iter().map(|blocked| (blocked.team, blocked.requests)).collect::<Vec<_>>()
             };
             let begin = 1_790_000_000_000_000;
             let team = hex::encode([2; 16]);
@@ -132,7 +132,7 @@ mod tests {
             Webhook::from_config(&Quotas { alert_url: Secret::new(hook.url()), ..Quotas::default() }).unwrap().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
-        let blocked = BlockedCount { rule: "card".to_owned(), team: None, refused: 7 };
+        let blocked = BlockedCount { rule: "card".to_owned(), team: None, requests: 7 };
         let mut waiting = VecDeque::from([alert(&blocked, 1)]);
         let reporter = identity.jobs().reporter(jobs::Job::new("alerts"));
         let pause = send(&mut waiting, &identity, Some(&webhook), Duration::ZERO, &reporter).await;

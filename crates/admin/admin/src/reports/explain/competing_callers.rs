@@ -4,7 +4,7 @@
 use super::READ_MAX;
 use crate::error::AdminError;
 use crate::limits::quota_history::{quota_amount, totals_between, window_start_us};
-use crate::limits::tenant_cache::Tenants;
+use crate::limits::tenant_cache::TenantCache;
 use crate::reports::decision_reader::DecisionReader;
 use gateway_config::calendar::Calendar;
 use ledger::model::{Dimension, QuotaKind, Scope, ScopeKind, Spend};
@@ -23,11 +23,11 @@ const LOOKBACK_US: u64 = 600_000_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Competitors {
     /// The callers that were using the limit when the request arrived, largest share first.
-    pub(crate) held_by: Vec<Share>,
+    pub(crate) holders: Vec<Share>,
     /// The start of the period that `holders` covers, or `None` if it covers the requests running at that moment.
     pub(crate) since_us: Option<u64>,
     /// The callers that were served while the request waited.
-    pub(crate) went_first: Vec<Share>,
+    pub(crate) served_first: Vec<Share>,
     /// Whether there were too many surrounding requests to read them all.
     pub(crate) is_partial: bool,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Competitors {
 /// One caller's share of a limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
-    pub(crate) who: CallerIds,
+    pub(crate) caller: CallerIds,
     pub(crate) requests: u64,
     /// The amount used, in the unit of the limit.
     pub(crate) amount: u64,
@@ -51,7 +51,7 @@ impl Competitors {
         (head, entry): &(Head, Entry),
     ) -> Result<Self, AdminError> {
         let Some(limit) = &head.limit else { return Ok(Self::default()) };
-        match (limit.dimension(), limit.scope().map(|scope| (scope, head.who.limit_owner(scope)))) {
+        match (limit.dimension(), limit.scope().map(|scope| (scope, head.caller.limit_owner(scope)))) {
             // The limit belongs to a session, or is one of the gateway's own allowances.
             (_, Some((_, None))) => Ok(Self::default()),
             (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
@@ -75,32 +75,32 @@ async fn find_in_records(
     let mut records =
         DecisionReader::open(identity, at_us.saturating_sub(LOOKBACK_US)..decided_us.saturating_add(1)).await?;
     let is_partial = records.retain_nearest(at_us, READ_MAX);
-    let is_under = |head: &Head| match (&limit.of, limit.scope()) {
-        (ReachedLimitOwner::Pool(_), _) => head.terms.pool == request_head.terms.pool,
-        (_, scope) => scope.is_some_and(|scope| head.who.limit_owner(scope).is_some()),
+    let is_under = |head: &Head| match (&limit.owner, limit.scope()) {
+        (ReachedLimitOwner::Pool(_), _) => head.params.pool == request_head.params.pool,
+        (_, scope) => scope.is_some_and(|scope| head.caller.limit_owner(scope).is_some()),
     };
     let mut holders = Shares::new();
     let mut served_first = Shares::new();
     while let Some(slots) = records.next().await? {
         for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
-            let (AttemptEnd::Called(call), started_us) = (other.facts.end, other.decided_us()) else { continue };
+            let (AttemptEnd::Sent(call), started_us) = (other.details.end, other.decided_us()) else { continue };
             if started_us > decided_us || other.request == entry.request || !is_under(head) {
                 continue;
             }
             let is_holder =
-                since_us.map_or(started_us.saturating_add(call.took_us) > at_us, |since_us| started_us >= since_us);
-            let shares = match started_us > at_us && entry.facts.queued_us() > 0 {
+                since_us.map_or(started_us.saturating_add(call.duration_us) > at_us, |since_us| started_us >= since_us);
+            let shares = match started_us > at_us && entry.details.queued_us() > 0 {
                 true => &mut served_first,
                 false if is_holder => &mut holders,
                 false => continue,
             };
             let rates = Spend::from(call.charged).rates(1);
-            let (requests, amount) = shares.entry(head.who).or_default();
+            let (requests, amount) = shares.entry(head.caller).or_default();
             *requests += 1;
             *amount = amount.saturating_add(rates.get(usize::from(dimension_number(dimension))).copied().unwrap_or(1));
         }
     }
-    Ok(Competitors { held_by: largest_first(holders), since_us, went_first: largest_first(served_first), is_partial })
+    Ok(Competitors { holders: largest_first(holders), since_us, served_first: largest_first(served_first), is_partial })
 }
 
 async fn find_for_quota(
@@ -109,7 +109,7 @@ async fn find_for_quota(
     (scope, owner, kind): (Scope, Scope, QuotaKind),
     at_us: u64,
 ) -> Result<Competitors, AdminError> {
-    let tenant = Tenants::new(identity).get(owner).await?;
+    let tenant = TenantCache::new(identity).get(owner).await?;
     let clock = tenant.as_ref().and_then(|tenant| tenant.limits.tenant(owner, 0).clock);
     let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
@@ -133,17 +133,17 @@ async fn find_for_quota(
         .await
     });
     let mut shares = Shares::new();
-    for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.of[3]))) {
-        let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.of[at]));
+    for row in rows.await?.iter().filter(|row| models.as_ref().is_none_or(|models| models.allows(&row.group[3]))) {
+        let [key, user, team] = [0, 1, 2].map(|at| parse_id(&row.group[at]));
         let (requests, amount) = shares.entry(CallerIds { key, user, team }).or_default();
         (*requests, *amount) = (*requests + row.sum.calls, amount.saturating_add(quota_amount(kind, &row.sum)));
     }
-    Ok(Competitors { held_by: largest_first(shares), since_us: Some(since_us), ..Competitors::default() })
+    Ok(Competitors { holders: largest_first(shares), since_us: Some(since_us), ..Competitors::default() })
 }
 
 fn largest_first(shares: Shares) -> Vec<Share> {
     let mut all: Vec<_> =
-        shares.into_iter().map(|(caller, (requests, amount))| Share { who: caller, requests, amount }).collect();
+        shares.into_iter().map(|(caller, (requests, amount))| Share { caller, requests, amount }).collect();
     all.sort_by_key(|share| Reverse((share.amount, share.requests)));
     all
 }

@@ -22,7 +22,7 @@ pub(crate) struct Names<'a> {
 /// Returns the three sentences that explain a request.
 pub(crate) fn summarize(history: &RequestHistory, others: &Competitors, names: &Names<'_>) -> [String; 3] {
     let [reason, next] = match history.limited_attempt() {
-        Some((head, entry)) if head.refusal.is_some() || history.last().0.refusal.is_none() => {
+        Some((head, entry)) if head.rejection.is_some() || history.last().0.rejection.is_none() => {
             let limit = head.limit.as_deref().expect("only a try that met a limit is held up");
             match limit.scope() {
                 None => explain_model_limit(history, (head, entry), others),
@@ -40,23 +40,25 @@ fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
 }
 
 fn describe_outcome(history: &RequestHistory, names: &Names<'_>) -> String {
-    let (first, first_entry) = &history.tries[0];
+    let (first, first_entry) = &history.attempts[0];
     let (head, last) = history.last();
     let sender = names.key.map_or_else(|| "without a valid API key".to_owned(), |key| format!("from key \"{key}\""));
-    let model = first.terms.model.as_ref().map(|model| format!(" to model \"{model}\"")).unwrap_or_default();
+    let model = first.params.model.as_ref().map(|model| format!(" to model \"{model}\"")).unwrap_or_default();
     let wait =
         Some(history.wait_us()).filter(|us| *us > 0).map(|us| format!(" after waiting {} in the queue", span(us)));
-    let end = match (last.facts.end, &head.refusal) {
-        (_, Some(rejection)) if history.tries.len() > 1 => format!("failed with status {}", rejection.status),
+    let end = match (last.details.end, &head.rejection) {
+        (_, Some(rejection)) if history.attempts.len() > 1 => format!("failed with status {}", rejection.status),
         (_, Some(rejection)) => {
             format!("was rejected with status {}{}", rejection.status, wait.unwrap_or_default())
         }
-        (AttemptEnd::Called(call), _) if call.is_cut => format!("was interrupted after {}", span(call.took_us)),
-        (AttemptEnd::Called(call), _) if call.http_status >= 400 => {
+        (AttemptEnd::Sent(call), _) if call.is_interrupted => {
+            format!("was interrupted after {}", span(call.duration_us))
+        }
+        (AttemptEnd::Sent(call), _) if call.http_status >= 400 => {
             format!("failed with an upstream error (status {})", call.http_status)
         }
-        (AttemptEnd::Called(_), _) => describe_success(history.tries.len(), wait),
-        (AttemptEnd::Unreached, _) => "could not reach any provider".to_owned(),
+        (AttemptEnd::Sent(_), _) => describe_success(history.attempts.len(), wait),
+        (AttemptEnd::ConnectFailed, _) => "could not reach any provider".to_owned(),
         _ => format!("was canceled by the client{}", wait.unwrap_or_default()),
     };
     format!(
@@ -80,7 +82,7 @@ fn explain_rate_limit(limit: &ReachedLimit, used: u64, own_share: &str) -> Strin
         return "the limit was exhausted".to_owned();
     }
     let usage = format!("{} had been used in the preceding minute{own_share}", amount(limit.dimension(), used));
-    if limit.per_us == 60_000_000 && used < limit.most {
+    if limit.per_us == 60_000_000 && used < limit.max {
         format!(
             "its burst allowance was exhausted. Only {usage}, but the limit refills evenly over the minute and cannot \
              all be used in one burst"
@@ -91,19 +93,19 @@ fn explain_rate_limit(limit: &ReachedLimit, used: u64, own_share: &str) -> Strin
 }
 
 fn explain_model_limit(history: &RequestHistory, (head, entry): (&Head, &Entry), others: &Competitors) -> [String; 2] {
-    let first: u64 = others.went_first.iter().map(|share| share.requests).sum();
+    let first: u64 = others.served_first.iter().map(|share| share.requests).sum();
     let same_key: u64 =
-        others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
+        others.served_first.iter().filter(|share| share.caller == head.caller).map(|share| share.requests).sum();
     let same_key =
         if same_key > 0 { format!(" ({} from the same key)", format::number(same_key)) } else { String::new() };
     let first = (first > 0).then(|| format!("{} ahead of it{same_key}", several(first, "request")));
-    let urgent = match head.terms.priority {
+    let urgent = match head.params.priority {
         0 => String::new(),
         priority => {
             format!(" This request had priority {priority}. Requests with a lower priority number are served sooner.")
         }
     };
-    match &head.refusal {
+    match &head.rejection {
         Some(rejection) if rejection.status == 400 => [
             format!(
                 "The request needed {}, which is more than the model's limits allow for a single request.",
@@ -115,7 +117,7 @@ fn explain_model_limit(history: &RequestHistory, (head, entry): (&Head, &Entry),
             format!(
                 "The model was at capacity{}. The gateway returned: {}",
                 first.map(|first| format!(", with {first}")).unwrap_or_default(),
-                ensure_period(&rejection.sentence)
+                ensure_period(&rejection.message)
             ),
             format!(
                 "You did not reach any of your own limits, and the request was not charged. Try again later.{urgent}"
@@ -138,9 +140,9 @@ fn explain_caller_limit(
     names: &Names<'_>,
 ) -> [String; 2] {
     let details =
-        if let AttemptEnd::Refused(details) = entry.facts.end { details } else { RejectionDetails::default() };
+        if let AttemptEnd::Rejected(details) = entry.details.end { details } else { RejectionDetails::default() };
     let dimension = limit.dimension();
-    let scope = limit.scope().filter(|scope| head.who.limit_owner(*scope).is_some());
+    let scope = limit.scope().filter(|scope| head.caller.limit_owner(*scope).is_some());
     let name = names.owner.map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (owner_label, contact) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
         (Some(ScopeKind::Key), _) => (format!("API key{name}"), "your team lead or an admin"),
@@ -151,27 +153,27 @@ fn explain_caller_limit(
     };
     // Parallel requests that started while this one was queued used the same rate limit.
     let is_rate = !matches!(dimension, Dimension::Concurrent | Dimension::Quota(_));
-    let shares = || others.held_by.iter().chain(others.went_first.iter().filter(|_| is_rate));
+    let shares = || others.holders.iter().chain(others.served_first.iter().filter(|_| is_rate));
     let all = shares().map(|share| share.amount).fold(0, u64::saturating_add);
     let own_share =
-        shares().filter(|share| share.who == head.who).map(|share| share.amount).fold(0, u64::saturating_add);
+        shares().filter(|share| share.caller == head.caller).map(|share| share.amount).fold(0, u64::saturating_add);
     let is_shared = scope.is_some_and(|scope| scope.kind != ScopeKind::Key) && all > 0;
     let own_share = if is_shared {
         format!(" ({}% by this caller)", u128::from(own_share) * 100 / u128::from(all))
     } else {
         String::new()
     };
-    let is_too_large = head.refusal.as_ref().is_some_and(|rejection| rejection.status == 400);
+    let is_too_large = head.rejection.as_ref().is_some_and(|rejection| rejection.status == 400);
     let usage_text = match dimension {
         _ if is_too_large => format!(
             "this request alone needed {}, which is more than the limit allows for a single request",
             size(entry)
         ),
         Dimension::Quota(kind) => {
-            let reserved = (details.held > 0)
-                .then(|| format!(", {} was reserved for running requests", amount(dimension, details.held)));
-            let needed = entry.facts.size.map_or(0, |size| {
-                kind.units(Spend { cost_nano_usd: size.least_nano_usd, ..Spend::tokens(size.least_tokens) })
+            let reserved = (details.reserved > 0)
+                .then(|| format!(", {} was reserved for running requests", amount(dimension, details.reserved)));
+            let needed = entry.details.size.map_or(0, |size| {
+                kind.units(Spend { cost_nano_usd: size.min_nano_usd, ..Spend::tokens(size.min_tokens) })
             });
             let used = amount(dimension, details.used);
             let needed = amount(dimension, needed);
@@ -185,7 +187,7 @@ fn explain_caller_limit(
     };
     let again = match dimension {
         _ if is_too_large => "Shorten the request".to_owned(),
-        Dimension::Quota(kind) if kind.is_total() && details.held == 0 => "This limit does not reset".to_owned(),
+        Dimension::Quota(kind) if kind.is_total() && details.reserved == 0 => "This limit does not reset".to_owned(),
         Dimension::Quota(_) if details.retry_ms > 1_000 => {
             // Windows start on a whole minute, so round to the nearest minute.
             let resets_at_us =
@@ -205,13 +207,13 @@ fn explain_caller_limit(
 
 fn explain_without_limit(history: &RequestHistory) -> [String; 2] {
     let (head, _) = history.last();
-    let attempts: Vec<String> = history.tries.iter().filter_map(describe_attempt).collect();
+    let attempts: Vec<String> = history.attempts.iter().filter_map(describe_attempt).collect();
     let cost = describe_charge(history).unwrap_or_else(|| "the request was not charged".to_owned());
     let limits =
         if history.wait_us() > 0 { "The request had to wait for capacity" } else { "No limit delayed the request" };
     let calls =
         if attempts.is_empty() { String::new() } else { format!(" {}.", capitalize(&attempts.join("; then "))) };
-    match &head.refusal {
+    match &head.rejection {
         Some(rejection) => {
             let next = if rejection.status < 500 && rejection.status != 429 {
                 "Retrying will not help until the cause is fixed"
@@ -222,7 +224,7 @@ fn explain_without_limit(history: &RequestHistory) -> [String; 2] {
                 format!(
                     "The error was not caused by a limit. The gateway returned `{}`: {}{calls}",
                     rejection.reason,
-                    ensure_period(&rejection.sentence)
+                    ensure_period(&rejection.message)
                 ),
                 format!("{}. {next}.", capitalize(&cost)),
             ]
@@ -233,26 +235,28 @@ fn explain_without_limit(history: &RequestHistory) -> [String; 2] {
 
 /// Describes the result of one attempt at a target.
 fn describe_attempt((head, entry): &(Head, Entry)) -> Option<String> {
-    let target = head.terms.target.as_ref()?;
-    Some(match entry.facts.end {
-        AttemptEnd::Called(call) if call.is_cut => format!("the response from target \"{target}\" was interrupted"),
-        AttemptEnd::Called(call) if call.http_status >= 400 => {
+    let target = head.params.target.as_ref()?;
+    Some(match entry.details.end {
+        AttemptEnd::Sent(call) if call.is_interrupted => {
+            format!("the response from target \"{target}\" was interrupted")
+        }
+        AttemptEnd::Sent(call) if call.http_status >= 400 => {
             format!("target \"{target}\" returned an upstream error (status {})", call.http_status)
         }
         // The processing time at the provider is unknown.
-        AttemptEnd::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
+        AttemptEnd::Sent(_) if head.params.pool.as_deref().is_some_and(Admission::is_service_pool) => {
             format!("the batch API of target \"{target}\" responded")
         }
-        AttemptEnd::Called(call) => format!("target \"{target}\" responded in {}", span(call.took_us)),
-        AttemptEnd::Unreached => format!("target \"{target}\" could not be reached"),
-        AttemptEnd::Left | AttemptEnd::Refused(_) => return None,
+        AttemptEnd::Sent(call) => format!("target \"{target}\" responded in {}", span(call.duration_us)),
+        AttemptEnd::ConnectFailed => format!("target \"{target}\" could not be reached"),
+        AttemptEnd::ClientDisconnected | AttemptEnd::Rejected(_) => return None,
     })
 }
 
 /// Describes the total charge for all of a request's attempts, if there was any.
 fn describe_charge(history: &RequestHistory) -> Option<String> {
-    let calls = history.tries.iter().filter_map(|(_, entry)| {
-        if let AttemptEnd::Called(call) = entry.facts.end { Some(call.charged) } else { None }
+    let calls = history.attempts.iter().filter_map(|(_, entry)| {
+        if let AttemptEnd::Sent(call) = entry.details.end { Some(call.charged) } else { None }
     });
     let add = |(tokens, cost): (u64, u64), used: Amounts| {
         (tokens.saturating_add(used.tokens).saturating_add(used.extra_tokens), cost.saturating_add(used.cost_nano_usd))
@@ -265,7 +269,7 @@ fn describe_charge(history: &RequestHistory) -> Option<String> {
 }
 
 fn size(entry: &Entry) -> String {
-    several(entry.facts.size.map_or(0, |size| size.reserved.tokens), "token")
+    several(entry.details.size.map_or(0, |size| size.reserved.tokens), "token")
 }
 
 #[cfg(test)]
@@ -276,7 +280,7 @@ mod tests {
     #[test]
     fn a_rejection_below_the_rate_limit_is_explained_by_the_burst_allowance() {
         let mut limit = ReachedLimit::unknown(ReachedLimitOwner::Pool("m".into()), Dimension::Requests);
-        limit.most = 60;
+        limit.max = 60;
         limit.per_us = 60_000_000;
         let burst = explain_rate_limit(&limit, 5, "");
         assert!(burst.starts_with("its burst allowance was exhausted. Only 5 requests had been used"), "{burst}");

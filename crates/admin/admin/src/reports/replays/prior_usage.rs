@@ -17,13 +17,13 @@ type TotalsByTenant = HashMap<String, Vec<(String, UsageSum)>>;
 pub(super) struct PriorUsageCache<'a> {
     identity: &'a Identity,
     quotas: &'a QuotaLedger,
-    begins_us: u64,
-    known: HashMap<(ScopeKind, u64, u64), TotalsByTenant>,
+    start_us: u64,
+    cached: HashMap<(ScopeKind, u64, u64), TotalsByTenant>,
 }
 
 impl<'a> PriorUsageCache<'a> {
     pub(super) fn new(identity: &'a Identity, quotas: &'a QuotaLedger, start_us: u64) -> Self {
-        Self { identity, quotas, begins_us: start_us, known: HashMap::new() }
+        Self { identity, quotas, start_us, cached: HashMap::new() }
     }
 
     /// Returns the earlier usage of the quotas of a key, user or team, or of one of its model groups.
@@ -34,7 +34,7 @@ impl<'a> PriorUsageCache<'a> {
         group: Option<&ModelQuotas>,
     ) -> Result<Vec<PriorUsage>, AdminError> {
         let mut all = Vec::new();
-        let start_us = self.begins_us;
+        let start_us = self.start_us;
         let calendar = &self.quotas.calendar;
         for (kind, _) in limits.quotas.iter().filter(|(_, limit)| !limit.soft) {
             let window = window_at(calendar, limits.clock, kind, start_us);
@@ -64,10 +64,10 @@ impl<'a> PriorUsageCache<'a> {
         to_us: u64,
     ) -> Result<u64, AdminError> {
         let cache_key = (owner.kind, from_us, to_us);
-        if !self.known.contains_key(&cache_key) {
-            self.known.insert(cache_key, self.read(cache_key).await?);
+        if !self.cached.contains_key(&cache_key) {
+            self.cached.insert(cache_key, self.read(cache_key).await?);
         }
-        let sums = self.known[&cache_key].get(&hex::encode(owner.id)).into_iter().flatten();
+        let sums = self.cached[&cache_key].get(&hex::encode(owner.id)).into_iter().flatten();
         let counted = sums.filter(|(model, _)| group.is_none_or(|group| group.patterns().allows(model)));
         Ok(counted.map(|(_, sum)| quota_amount(kind, sum)).fold(0, u64::saturating_add))
     }
@@ -79,13 +79,13 @@ impl<'a> PriorUsageCache<'a> {
             ScopeKind::Key | ScopeKind::Session => GroupBy::Key,
         };
         let calendar = self.quotas.calendar.clone();
-        let rows = self.identity.report(ReportSize::Sum, async move |database| {
+        let rows = self.identity.report(ReportSize::Aggregation, async move |database| {
             totals_between(&database, &[by, GroupBy::Model], &ReportFilter::default(), from_us..to_us, &calendar).await
         });
         let mut sums = TotalsByTenant::new();
         for mut row in rows.await? {
-            let model = row.of.pop().unwrap_or_default();
-            let id = row.of.pop().unwrap_or_default();
+            let model = row.group.pop().unwrap_or_default();
+            let id = row.group.pop().unwrap_or_default();
             sums.entry(id).or_default().push((model, row.sum));
         }
         Ok(sums)

@@ -34,17 +34,17 @@ pub(crate) struct CurrentLimits {
 pub(crate) struct Scenario {
     pub(crate) pools: BTreeMap<Arc<str>, PoolLimits>,
     /// The percentage by which each model's limits are multiplied, including its target and provider limits.
-    pub(crate) scaled: BTreeMap<Arc<str>, u64>,
+    pub(crate) scale_percents: BTreeMap<Arc<str>, u64>,
     pub(crate) tenants: BTreeMap<Scope, Tenant>,
     pub(crate) profiles: BTreeMap<String, LimitsChange>,
     /// The changed schedules, by name. `None` removes a schedule.
     pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
     /// The values that schedules leave unchanged.
-    pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
+    pub(crate) pinned: BTreeSet<(TimedSubject, TimedKind)>,
     /// The assumptions for values that are not known exactly.
-    pub(crate) guesses: EstimateBias,
+    pub(crate) estimate_bias: EstimateBias,
     /// Whether the replay records the effect of each limit.
-    pub(crate) is_watched: bool,
+    pub(crate) records_limit_effects: bool,
 }
 
 impl CurrentLimits {
@@ -110,24 +110,24 @@ impl CurrentLimits {
         }
         let targets = self.targets.get(label).into_iter().flatten().map(|name| self.active_limits(scenario, name));
         let limits = min_limits(self.active_limits(scenario, label), targets.reduce(sum).unwrap_or_default());
-        scenario.scaled.get(label).map_or(limits, |percent| scale_limits(limits, *percent))
+        scenario.scale_percents.get(label).map_or(limits, |percent| scale_limits(limits, *percent))
     }
 
     pub(super) fn setup(&self, scenario: &Scenario, step_us: u64) -> Setup {
         let unchanged = self.rules.iter().filter(|rule| !scenario.rules.contains_key(&rule.name));
         let rules = unchanged.chain(scenario.rules.values().flatten()).filter(|_| self.has_limits).filter_map(|rule| {
             let mut rule = rule.clone();
-            rule.sets.retain(|(subject, value)| !scenario.kept.contains(&(subject.clone(), value.kind())));
+            rule.sets.retain(|(subject, value)| !scenario.pinned.contains(&(subject.clone(), value.kind())));
             parse_hours(&rule.text).map(|hours| (rule, hours))
         });
         let Options { policy, queue_depth, calendar, .. } = &self.options;
         Setup {
-            order: policy.clone(),
+            policy_config: policy.clone(),
             queue_depth: *queue_depth,
             rules: rules.collect(),
             calendar: calendar.clone(),
             step_us,
-            guesses: scenario.guesses,
+            estimate_bias: scenario.estimate_bias,
         }
     }
 }

@@ -16,12 +16,12 @@ pub(super) struct RuleFields {
     /// The new mode. `Some(None)` inherits the mode of the broader scope.
     mode: Option<Option<Mode>>,
     pattern: Option<String>,
-    longest: Option<u64>,
+    match_bytes_max: Option<u64>,
     words: Option<Vec<String>>,
     filter: FilterFields,
-    near: Option<Vec<String>>,
+    context_keywords: Option<Vec<String>>,
     allow: Option<Vec<String>>,
-    looks_at: Option<ScanTarget>,
+    scan_target: Option<ScanTarget>,
 }
 
 impl RuleFields {
@@ -31,12 +31,12 @@ impl RuleFields {
             scope,
             mode: mode.into_text_change().map(|mode| mode.as_deref().map(parse_mode).transpose()).transpose()?,
             pattern,
-            longest,
+            match_bytes_max: longest,
             words: words.into_value_or_empty(),
             filter: FilterFields::parse(service)?,
-            near: near.into_value_or_empty(),
+            context_keywords: near.into_value_or_empty(),
             allow: allow.into_value_or_empty(),
-            looks_at: looks_at.as_deref().map(parse_direction).transpose()?,
+            scan_target: looks_at.as_deref().map(parse_direction).transpose()?,
         })
     }
 
@@ -51,9 +51,9 @@ impl RuleFields {
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
         let detail = json!({
             "for": (mode.is_some() || self.allow.is_some()).then(|| self.scope.to_string()), "mode": mode,
-            "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.longest,
-            "words": count(&self.words), "near": count(&self.near), "allow": count(&self.allow),
-            "looks_at": self.looks_at, "service": self.filter.audit_detail(),
+            "pattern_bytes": self.pattern.as_ref().map(String::len), "longest": self.match_bytes_max,
+            "words": count(&self.words), "near": count(&self.context_keywords), "allow": count(&self.allow),
+            "looks_at": self.scan_target, "service": self.filter.audit_detail(),
         });
         let Value::Object(detail) = detail else { return detail };
         detail.into_iter().filter(|(_, value)| !value.is_null()).collect::<serde_json::Map<_, _>>().into()
@@ -62,11 +62,11 @@ impl RuleFields {
     /// Sets the mode of every rule.
     pub(super) fn apply_to_all(&self, rules: &mut RuleSet) -> Result<(), AdminError> {
         let is_more = self.pattern.is_some()
-            || self.longest.is_some()
+            || self.match_bytes_max.is_some()
             || self.words.is_some()
-            || self.near.is_some()
+            || self.context_keywords.is_some()
             || self.allow.is_some()
-            || self.looks_at.is_some()
+            || self.scan_target.is_some()
             || self.has_service();
         let Some(mode) = self.mode.filter(|_| !is_more) else {
             return Err(AdminError::invalid(
@@ -104,7 +104,7 @@ impl RuleFields {
         if let Some(mode) = self.mode {
             set_mode(&mut rule, &self.scope, mode);
         }
-        let Self { near, allow, looks_at, .. } = &self;
+        let Self { context_keywords: near, allow, scan_target: looks_at, .. } = &self;
         let looks_at = *looks_at;
         rule.near = near.clone().map_or(rule.near, trim_and_dedup);
         match (allow.clone().map(trim_and_dedup), &self.scope) {
@@ -138,7 +138,7 @@ impl RuleFields {
                 ),
             ));
         }
-        let longest = self.longest.and_then(|longest| usize::try_from(longest).ok());
+        let longest = self.match_bytes_max.and_then(|longest| usize::try_from(longest).ok());
         let detector = self.filter.apply_to(match (self.pattern, self.words, before) {
             (Some(pattern), ..) => Detector::Pattern { pattern, longest: longest.unwrap_or(DEFAULT_MATCH_BYTES) },
             (_, Some(words), _) => Detector::Words { words: trim_and_dedup(words) },

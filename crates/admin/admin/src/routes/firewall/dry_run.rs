@@ -123,14 +123,14 @@ fn find(
             .flat_map(|all| all.iter())
             .filter(|one| !scanner.allows(rule, &text[one.range.clone()]))
         {
-            found.push(RuleMatch { rule, at: one.range.clone() });
+            found.push(RuleMatch { rule, range: one.range.clone() });
             kinds.insert((rule, one.range.start), &one.kind);
         }
     }
-    found.sort_by_key(|found| found.at.start);
+    found.sort_by_key(|found| found.range.start);
     let mode = |found: &RuleMatch| modes[&**scanner.name(found.rule)];
     let place = |found: &RuleMatch| {
-        let [begin, end] = [found.at.start, found.at.end].map(|at| text[..at].chars().count() as u64);
+        let [begin, end] = [found.range.start, found.range.end].map(|at| text[..at].chars().count() as u64);
         GuardrailMatch { rule: scanner.name(found.rule).to_string(), mode: mode(found).as_str().to_owned(), begin, end }
     };
     let rejected_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));

@@ -22,7 +22,7 @@ const KINDS: [Kind; 6] = [
 /// The fields of an external guardrail that a request can set. Omitted fields keep their values.
 pub(super) struct FilterFields {
     /// The selected types, each with its URL, or with its ARN for a Bedrock guardrail.
-    named: Vec<(Kind, String)>,
+    selected: Vec<(Kind, String)>,
     settings: Settings,
 }
 
@@ -36,7 +36,7 @@ struct Settings {
     entities: Option<Vec<String>>,
     score_percent_min: Option<u8>,
     new_characters_max: Option<u64>,
-    beyond: Option<UnreadablePolicy>,
+    over_limit_policy: Option<UnreadablePolicy>,
     guardrail_version: Option<String>,
 }
 
@@ -73,25 +73,25 @@ impl FilterFields {
             entities: entities.into_value_or_empty(),
             score_percent_min: score_percent_min.and_then(|percent| u8::try_from(percent).ok()),
             new_characters_max,
-            beyond: parse_unreadable_policy("beyond", beyond.as_deref())?,
+            over_limit_policy: parse_unreadable_policy("beyond", beyond.as_deref())?,
             guardrail_version,
         };
-        Ok(Self { named, settings })
+        Ok(Self { selected: named, settings })
     }
 
     /// Returns whether the request sets any of these fields.
     pub(super) fn is_given(&self) -> bool {
-        !self.named.is_empty() || self.settings != Settings::default()
+        !self.selected.is_empty() || self.settings != Settings::default()
     }
 
     /// Returns the guardrail types that the request selects.
     pub(super) fn kinds(&self) -> impl Iterator<Item = &'static str> {
-        self.named.iter().map(|((kind, ..), _)| *kind)
+        self.selected.iter().map(|((kind, ..), _)| *kind)
     }
 
     /// Returns the new destination of scanned text for the audit log: the ARN, or only the origin of the URL.
     pub(super) fn audit_detail(&self) -> Option<String> {
-        let named = self.settings.url.as_ref().or(self.named.first().map(|(_, text)| text))?;
+        let named = self.settings.url.as_ref().or(self.selected.first().map(|(_, text)| text))?;
         if named.starts_with("arn:") {
             Some(named.clone())
         } else {
@@ -101,7 +101,7 @@ impl FilterFields {
 
     /// Applies these fields to a rule's detector and returns the result.
     pub(super) fn apply_to(mut self, before: Detector) -> Result<Detector, AdminError> {
-        let named = self.named.pop();
+        let named = self.selected.pop();
         let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(previous_kind) else {
             let problem = "The request has settings for an external guardrail service, but this guardrail does not use \
@@ -133,7 +133,7 @@ impl Settings {
     fn apply_to(self, kind: &str, service: &mut Service) -> Result<(), AdminError> {
         let kind_specific = [
             ("new_characters_max", self.new_characters_max.is_some(), "names"),
-            ("beyond", self.beyond.is_some(), "names"),
+            ("beyond", self.over_limit_policy.is_some(), "names"),
             ("guardrail_version", self.guardrail_version.is_some(), "bedrock_guardrail"),
         ];
         if let Some((field, _, field_kind)) =
@@ -155,7 +155,7 @@ impl Settings {
             "names" => {
                 service.new_characters_max =
                     self.new_characters_max.or(service.new_characters_max).or(Some(NEW_CHARACTERS_MAX));
-                service.beyond = self.beyond.or(service.beyond).or(Some(UnreadablePolicy::Refuse));
+                service.beyond = self.over_limit_policy.or(service.beyond).or(Some(UnreadablePolicy::Refuse));
             }
             "bedrock_guardrail" if service.guardrail_version.is_empty() => {
                 service.guardrail_version = "DRAFT".to_owned()

@@ -163,7 +163,7 @@ fn description(name: &str, rule: &Rule) -> String {
 /// is decided.
 fn longest_match_bytes(name: &str, rule: &Rule) -> Option<usize> {
     match &rule.finds {
-        Detector::BuiltIn => builtin::find(name).map(|known| known.longest),
+        Detector::BuiltIn => builtin::find(name).map(|known| known.max_match_len),
         Detector::Pattern { longest, .. } => Some(*longest),
         Detector::Words { words } => words.iter().map(String::len).max(),
         _ => None,

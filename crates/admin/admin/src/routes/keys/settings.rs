@@ -56,8 +56,8 @@ pub(in crate::routes) async fn parse_settings(
         },
         profile: profile.into_value_or_empty(),
         suspended,
-        people_by: people_by.into_value_or_empty().map(|source| source.trim().to_lowercase()),
-        people_profile: people_profile.into_value_or_empty(),
+        end_user_source: people_by.into_value_or_empty().map(|source| source.trim().to_lowercase()),
+        end_user_profile: people_profile.into_value_or_empty(),
         allowed_ips: admin.parse_allowed_ips(allowed_ips)?,
         name: None,
         delegation: None,
@@ -90,12 +90,12 @@ async fn authorize(
         };
         principal.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
-    if change.people_by.as_ref().is_some_and(|source| !source.is_empty()) {
+    if change.end_user_source.as_ref().is_some_and(|source| !source.is_empty()) {
         admin.require_upgrade("keys that identify end users")?;
     }
-    if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Own)) {
-        if !current.is_some_and(|key| key.caller.scopes.allows(RouteGroup::Own)) {
-            principal.authorize(Action::GrantScope(RouteGroup::Own, None))?;
+    if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::SelfService)) {
+        if !current.is_some_and(|key| key.caller.scopes.allows(RouteGroup::SelfService)) {
+            principal.authorize(Action::GrantScope(RouteGroup::SelfService, None))?;
         }
         admin.require_upgrade("keys with the scope `own`")?;
     }
@@ -117,8 +117,8 @@ pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, d
         expires_at,
         profile,
         suspended,
-        people_by,
-        people_profile,
+        end_user_source: people_by,
+        end_user_profile: people_profile,
         allowed_ips,
         name: _,
         delegation: _,
@@ -140,8 +140,8 @@ pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, d
         expires_at: expires_at.flatten(),
         profile: profile.unwrap_or_default(),
         suspended_at: suspended.unwrap_or(false).then(cluster_wall_us),
-        people_by: people_by.unwrap_or_default(),
-        people_profile: people_profile.unwrap_or_default(),
+        end_user_source: people_by.unwrap_or_default(),
+        end_user_profile: people_profile.unwrap_or_default(),
         allowed_ips: allowed_ips.unwrap_or_default(),
         delegation,
     }

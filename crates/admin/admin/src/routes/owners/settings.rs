@@ -42,7 +42,7 @@ pub(super) fn parse_team_settings(admin: &Admin, settings: TeamSettings) -> Resu
         profile: member_profile.into_value_or_empty(),
         models: member_models.into_value_or_empty(),
         priority: member_priority.into_change().map(|priority| priority.map(Priority)),
-        most: member_keys,
+        max_keys: member_keys,
     };
     let regions = regions.into_value_or_empty();
     if regions.as_ref().is_some_and(|regions| !regions.is_empty()) {

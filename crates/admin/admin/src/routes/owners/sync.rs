@@ -47,28 +47,28 @@ pub(in crate::routes) async fn sync(
     }
     let mut sync = SyncPlanner {
         admin: &admin,
-        who: &principal,
-        from: from.unwrap_or_default(),
+        principal: &principal,
+        source_name: from.unwrap_or_default(),
         steps: Vec::new(),
-        taken: Vec::new(),
+        queued_changes: Vec::new(),
         ids: HashMap::new(),
         removed: HashSet::new(),
     };
     sync.owners(ScopeKind::Team, teams, suspend_missing).await?;
     sync.owners(ScopeKind::User, users, suspend_missing).await?;
     let missing_keys = sync.keys(keys).await?;
-    let SyncPlanner { mut steps, taken: queued_changes, .. } = sync;
-    let has_errors = steps.iter().any(|step| step.why.is_some() && step.did == "refuse");
+    let SyncPlanner { mut steps, queued_changes, .. } = sync;
+    let has_errors = steps.iter().any(|step| step.reason.is_some() && step.action == "refuse");
     let should_apply = !dry_run && !has_errors;
     let (step_indexes, queued_changes): (Vec<usize>, Vec<ImportEntry>) = queued_changes.into_iter().unzip();
     let rejected = admin.identity.import(&queued_changes, should_apply, &principal.actor).await?;
     let is_done = should_apply && rejected.is_empty();
     for (at, error) in rejected {
         let step = &mut steps[step_indexes[at]];
-        (step.did, step.why) = ("refuse", Some(AdminError::from(error).to_string()));
+        (step.action, step.reason) = ("refuse", Some(AdminError::from(error).to_string()));
     }
-    let count = |action: &str| steps.iter().filter(|step| step.did == action).count() as u64;
-    let is_skipped = |step: &&RowOutcome| step.did == "same" && step.why.is_some();
+    let count = |action: &str| steps.iter().filter(|step| step.action == action).count() as u64;
+    let is_skipped = |step: &&RowOutcome| step.action == "same" && step.reason.is_some();
     Ok(Reply::ok(&SyncResult {
         done: is_done,
         made: count("make"),
@@ -78,7 +78,7 @@ pub(in crate::routes) async fn sync(
         refused: count("refuse"),
         missing_keys,
         skipped: steps.iter().filter(is_skipped).map(RowOutcome::view).collect(),
-        steps: steps.iter().filter(|step| step.did != "same").map(RowOutcome::view).collect(),
+        steps: steps.iter().filter(|step| step.action != "same").map(RowOutcome::view).collect(),
     }))
 }
 
@@ -89,40 +89,47 @@ type FieldChanges = BTreeMap<String, [Value; 2]>;
 #[derive(Debug)]
 struct RowOutcome {
     kind: &'static str,
-    at: Option<usize>,
+    row_index: Option<usize>,
     name: String,
-    did: &'static str,
+    action: &'static str,
     changes: FieldChanges,
-    why: Option<String>,
+    reason: Option<String>,
 }
 
 impl RowOutcome {
     /// Returns a row that the import leaves out, with the reason.
     fn skipped(kind: &'static str, at: usize, name: String, reason: &str) -> Self {
-        Self { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: Some(reason.to_owned()) }
+        Self {
+            kind,
+            row_index: Some(at),
+            name,
+            action: "same",
+            changes: BTreeMap::new(),
+            reason: Some(reason.to_owned()),
+        }
     }
 
     fn view(&self) -> SyncStep {
         let changes = self.changes.clone().into_iter().map(|(field, [was, now])| SyncChange { field, was, now });
         SyncStep {
             kind: self.kind.to_owned(),
-            at: self.at,
+            at: self.row_index,
             name: self.name.clone(),
-            did: self.did.to_owned(),
+            did: self.action.to_owned(),
             changes: changes.collect(),
-            why: self.why.clone(),
+            why: self.reason.clone(),
         }
     }
 }
 
 struct SyncPlanner<'a> {
     admin: &'a Admin,
-    who: &'a AdminPrincipal,
+    principal: &'a AdminPrincipal,
     /// The name of the source gateway; empty for a spreadsheet.
-    from: String,
+    source_name: String,
     steps: Vec<RowOutcome>,
     /// The changes to apply, each with the index of its step.
-    taken: Vec<(usize, ImportEntry)>,
+    queued_changes: Vec<(usize, ImportEntry)>,
     /// The local IDs of teams and users, by their IDs in the source.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
     /// The source IDs of teams and users that were removed here. An import does not bring them or their keys back.
@@ -140,7 +147,7 @@ struct SourceRow {
 
 impl SyncPlanner<'_> {
     async fn owners<T>(&mut self, kind: ScopeKind, rows: Vec<Row<T>>, suspend_missing: bool) -> Result<(), AdminError> {
-        if rows.is_empty() && self.from.is_empty() {
+        if rows.is_empty() && self.source_name.is_empty() {
             return Ok(());
         }
         let known = all_owners(self.admin, kind).await?;
@@ -189,7 +196,7 @@ impl SyncPlanner<'_> {
             } else {
                 self.owner(kind, &row, found).await
             };
-            let source = row.origin.map(|origin| Source { origin, said: row.original });
+            let source = row.origin.map(|origin| Source { origin, imported_json: row.original });
             let is_new = found.is_none();
             let planned = read.map(|(change, changes)| (ImportedOwner { kind, id, is_new, change, source }, changes));
             self.record_owner(kind, at, name, planned)?;
@@ -210,17 +217,18 @@ impl SyncPlanner<'_> {
         planned: Result<(ImportedOwner, FieldChanges), AdminError>,
     ) -> Result<(), AdminError> {
         let kind = store::format::kind(kind);
-        let mut step = RowOutcome { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
+        let mut step =
+            RowOutcome { kind, row_index: Some(at), name, action: "same", changes: BTreeMap::new(), reason: None };
         match planned {
             Ok((owner, changes)) if owner.is_new || !changes.is_empty() => {
-                step.did = if owner.is_new { "make" } else { "change" };
+                step.action = if owner.is_new { "make" } else { "change" };
                 step.changes = changes;
-                self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(owner))));
+                self.queued_changes.push((self.steps.len(), ImportEntry::Owner(Box::new(owner))));
             }
             Ok(_) => {}
             Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
-                step.did = "refuse";
-                step.why = Some(error.to_string());
+                step.action = "refuse";
+                step.reason = Some(error.to_string());
             }
             Err(error) => return Err(error),
         }
@@ -230,7 +238,7 @@ impl SyncPlanner<'_> {
 
     /// Queues the suspension of this source's users whose IDs are not in `imported`.
     fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
-        let is_from_source = |owner: &Owner| self.from.is_empty() || self.is_same_source(owner.source.as_ref());
+        let is_from_source = |owner: &Owner| self.source_name.is_empty() || self.is_same_source(owner.source.as_ref());
         let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_from_source(owner));
         let missing = missing.filter(|owner| owner.role == Role::GatewayUser && owner.suspended_at.is_none());
         // End users behind a chat server's key never appear in an imported table.
@@ -245,26 +253,27 @@ impl SyncPlanner<'_> {
                 change,
                 source: owner.source.clone(),
             };
-            self.taken.push((self.steps.len(), ImportEntry::Owner(Box::new(imported_owner))));
+            self.queued_changes.push((self.steps.len(), ImportEntry::Owner(Box::new(imported_owner))));
             let name = owner.name.clone();
             self.steps.push(RowOutcome {
                 kind: "user",
-                at: None,
+                row_index: None,
                 name,
-                did: "suspend",
+                action: "suspend",
                 changes: BTreeMap::new(),
-                why: None,
+                reason: None,
             });
         }
     }
 
     fn is_same_source(&self, source: Option<&Source>) -> bool {
-        source.is_some_and(|source| source.origin.split_once(':').is_some_and(|(from, _)| from == self.from))
+        source.is_some_and(|source| source.origin.split_once(':').is_some_and(|(from, _)| from == self.source_name))
     }
 
     /// Splits a row into its origin and its fields.
     fn row(&self, mut fields: JsonObject) -> SourceRow {
-        let id = fields.remove("id").and_then(|id| id.as_str().map(str::to_owned)).filter(|_| !self.from.is_empty());
+        let id =
+            fields.remove("id").and_then(|id| id.as_str().map(str::to_owned)).filter(|_| !self.source_name.is_empty());
         let original = Value::Object(fields.clone()).to_string();
         // Amounts are stored in nano-USD.
         let dollars: Vec<String> =
@@ -275,7 +284,7 @@ impl SyncPlanner<'_> {
                 fields.insert(name.replace("_usd", "_nano_usd"), nano.into());
             }
         }
-        SourceRow { origin: id.map(|id| format!("{}:{id}", self.from)), original, fields }
+        SourceRow { origin: id.map(|id| format!("{}:{id}", self.source_name)), original, fields }
     }
 
     /// Returns the change that a row requests for a user or team, and the fields that differ from the current values.
@@ -304,10 +313,10 @@ impl SyncPlanner<'_> {
             return Err(AdminError::invalid("name", "is required"));
         }
         if let Some(role) = change.role.filter(|role| *role != Role::GatewayUser) {
-            authorize_role_grant(self.admin, self.who, role)?;
+            authorize_role_grant(self.admin, self.principal, role)?;
         }
         if let Some(owner) = found.filter(|_| !changes.is_empty()) {
-            permissions::change_owner(self.admin, self.who, owner).await?;
+            permissions::change_owner(self.admin, self.principal, owner).await?;
         }
         if let Some(team) = &team
             && found.is_some_and(|owner| owner.team == Some(*team))
@@ -316,7 +325,7 @@ impl SyncPlanner<'_> {
         }
         change.team = team.map(Some).or(change.team);
         if let Some(owner) = found {
-            permissions::change_team_access(self.admin, self.who, owner, &change).await?;
+            permissions::change_team_access(self.admin, self.principal, owner, &change).await?;
         }
         Ok((change, changes))
     }
@@ -346,14 +355,14 @@ impl SyncPlanner<'_> {
 
     /// Imports keys. Returns the previously imported keys that no longer exist in the source.
     async fn keys(&mut self, rows: Vec<Row<SyncKey>>) -> Result<Vec<MissingKey>, AdminError> {
-        if self.from.is_empty() {
+        if self.source_name.is_empty() {
             return Ok(Vec::new());
         }
         let rows = rows.into_iter().map(|row| KeyRow::parse(row, self.admin.calendar()));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let hashes: Vec<KeyHash> = rows.iter().map(|row| row.hash).collect();
         let known: HashMap<KeyHash, Key> = self.admin.identity.keys_by_hash(&hashes).await?.into_iter().collect();
-        for (at, KeyRow { hash, prefix, earlier, fields }) in rows.into_iter().enumerate() {
+        for (at, KeyRow { hash, prefix, previous_secrets: earlier, fields }) in rows.into_iter().enumerate() {
             let row = self.row(fields);
             let found = known.get(&hash);
             let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -368,15 +377,21 @@ impl SyncPlanner<'_> {
                 ));
                 continue;
             }
-            let mut step =
-                RowOutcome { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
+            let mut step = RowOutcome {
+                kind: "key",
+                row_index: Some(at),
+                name,
+                action: "same",
+                changes: BTreeMap::new(),
+                reason: None,
+            };
             let step_index = self.steps.len();
             match self.key(&row, found).await {
                 _ if found.is_some_and(|key| key.revoked_at.is_some()) => {
-                    step.why = Some("It was revoked in this gateway.".to_owned());
+                    step.reason = Some("It was revoked in this gateway.".to_owned());
                 }
                 Ok((change, changes)) => {
-                    step.did = if found.is_none() {
+                    step.action = if found.is_none() {
                         "make"
                     } else if changes.is_empty() {
                         "same"
@@ -384,16 +399,16 @@ impl SyncPlanner<'_> {
                         "change"
                     };
                     step.changes = changes;
-                    if step.did != "same" {
+                    if step.action != "same" {
                         let id = found.map_or_else(new_id, |key| Ok(key.caller.key_id))?;
-                        let source = row.origin.map(|origin| Source { origin, said: row.original });
+                        let source = row.origin.map(|origin| Source { origin, imported_json: row.original });
                         let secret = found.is_none().then_some((hash, prefix));
-                        let key = ImportedKey { id, secret, change, earlier, source };
-                        self.taken.push((step_index, ImportEntry::Key(Box::new(key))));
+                        let key = ImportedKey { id, secret, change, earlier_secrets: earlier, source };
+                        self.queued_changes.push((step_index, ImportEntry::Key(Box::new(key))));
                     }
                 }
                 Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
-                    (step.did, step.why) = ("refuse", Some(error.to_string()));
+                    (step.action, step.reason) = ("refuse", Some(error.to_string()));
                 }
                 Err(error) => return Err(error),
             }
@@ -418,7 +433,7 @@ impl SyncPlanner<'_> {
         // The expiry time may already have passed.
         let parse_time = |text: Option<String>| instant(text.as_deref(), "expires_at", self.admin.calendar());
         let expires_at = expires_at.into_change().map(parse_time).transpose()?;
-        let mut change = keys::parse_settings(self.admin, self.who, found, settings).await?;
+        let mut change = keys::parse_settings(self.admin, self.principal, found, settings).await?;
         (change.name, change.expires_at) = (name, expires_at.or(change.expires_at));
         change.team = team.map(Some).or(change.team);
         change.user = user.map(Some).or(change.user);
@@ -440,7 +455,7 @@ struct KeyRow {
     hash: KeyHash,
     prefix: String,
     /// The hashes of a rotated key's earlier secrets, each with its expiry time.
-    earlier: Vec<(KeyHash, u64)>,
+    previous_secrets: Vec<(KeyHash, u64)>,
     fields: JsonObject,
 }
 
@@ -456,7 +471,12 @@ impl KeyRow {
                 earlier.extend(instant(until.as_deref(), "until", calendar)?.map(|until| (hash, until)));
             }
         }
-        Ok(Self { hash, prefix: prefix.unwrap_or_default().chars().take(DISPLAY_CHARS_MAX).collect(), earlier, fields })
+        Ok(Self {
+            hash,
+            prefix: prefix.unwrap_or_default().chars().take(DISPLAY_CHARS_MAX).collect(),
+            previous_secrets: earlier,
+            fields,
+        })
     }
 }
 
@@ -481,7 +501,8 @@ fn differences(
     current: &Value,
     calendar: &Calendar,
 ) -> (JsonObject, FieldChanges) {
-    let previous: JsonObject = source.and_then(|source| serde_json::from_str(&source.said).ok()).unwrap_or_default();
+    let previous: JsonObject =
+        source.and_then(|source| serde_json::from_str(&source.imported_json).ok()).unwrap_or_default();
     let in_dollars = |field: &str| field.replace("_nano_usd", "_usd");
     let raw: JsonObject = serde_json::from_str(&row.original).unwrap_or_default();
     let is_new = |field: &String| {

@@ -33,7 +33,7 @@ pub(super) fn user_view(user: &Owner) -> User {
 
 /// Returns the API form of a team, without the fields that only some endpoints include.
 pub(super) fn team_view(team: &Owner) -> Team {
-    let MemberKeys { profile, models, priority, most: member_keys } = &team.members;
+    let MemberKeys { profile, models, priority, max_keys: member_keys } = &team.members;
     Team {
         id: hex::encode(team.scope.id),
         name: team.name.clone(),

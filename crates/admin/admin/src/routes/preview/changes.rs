@@ -2,7 +2,7 @@
 //! make it. Nothing is actually changed.
 
 use crate::error::AdminError;
-use crate::limits::tenant_cache::{Tenant, Tenants};
+use crate::limits::tenant_cache::{Tenant, TenantCache};
 use crate::limits::time_rule_views::changed_kinds;
 use crate::reports::replays::{CurrentLimits, Scenario};
 use crate::routes::keys::stored_tier;
@@ -51,11 +51,11 @@ struct PriorityFields {
 /// A scenario under construction.
 pub(super) struct Changes<'a> {
     pub(super) admin: &'a Admin,
-    pub(super) who: &'a AdminPrincipal,
-    pub(super) today: &'a CurrentLimits,
+    pub(super) principal: &'a AdminPrincipal,
+    pub(super) current_limits: &'a CurrentLimits,
     pub(super) scenario: Scenario,
     /// The changed fields that a replay cannot simulate.
-    pub(super) left_out: Vec<String>,
+    pub(super) ignored_fields: Vec<String>,
 }
 
 impl Changes<'_> {
@@ -64,7 +64,7 @@ impl Changes<'_> {
         take_fields::<VersionField>(&mut body)?;
         let (list, name) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
-        if self.who.team()?.is_some() && !["keys", "users", "teams", "quotas"].contains(&list) {
+        if self.principal.team()?.is_some() && !["keys", "users", "teams", "quotas"].contains(&list) {
             return Err(AdminError::Forbidden("A team lead can only preview changes to their own team.".to_owned()));
         }
         match (method.to_lowercase().as_str(), list) {
@@ -104,9 +104,10 @@ impl Changes<'_> {
         if let Some(body) = body {
             let UpdateModelLimitsRequest { limits: values, version: _, keep } = parse(body)?;
             let change = pools::parse_change(values, keep)?;
-            limits = change.apply_to(self.today.own_limits(&self.scenario, label).unwrap_or_default())?;
+            limits = change.apply_to(self.current_limits.own_limits(&self.scenario, label).unwrap_or_default())?;
             let others = [("context", change.context.is_some()), ("degraded_mode", change.degraded_mode.is_some())];
-            self.left_out.extend(others.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()));
+            self.ignored_fields
+                .extend(others.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()));
             self.pin_limits(keep, &TimedSubject::Pool(label.into()), changed_kinds(&change));
         }
         self.scenario.pools.insert(label.into(), limits);
@@ -117,12 +118,14 @@ impl Changes<'_> {
     /// per-model quota. Otherwise, it lists the models that a key can use.
     async fn tenant(&mut self, named: &str, mut body: JsonObject, is_quota_change: bool) -> Result<(), AdminError> {
         let found = quotas::find(self.admin, named, None).await?;
-        self.who.require_view(found.team)?;
+        self.principal.require_view(found.team)?;
         let mut tenant = match self.scenario.tenants.remove(&found.scope) {
             Some(changed) => changed,
             None => {
-                let current = Tenants::new(&self.admin.identity).get(found.scope).await?;
-                Tenant::clone(&*current.ok_or_else(|| AdminError::Unknown(format!("\"{named}\" was not found.")))?)
+                let current = TenantCache::new(&self.admin.identity).get(found.scope).await?;
+                Tenant::clone(
+                    &*current.ok_or_else(|| AdminError::NotFoundWithMessage(format!("\"{named}\" was not found.")))?,
+                )
             }
         };
         let (update, keep, mut models) = if is_quota_change {
@@ -152,25 +155,25 @@ impl Changes<'_> {
             let tier = tier.map(stored_tier);
             let key_priority = priority.or(tier.map(|tier| tier.priority().0));
             kinds.extend(key_priority.map(|_| TimedKind::Priority));
-            (key.own, key.tier) = (key_priority.unwrap_or(key.own), tier.unwrap_or(key.tier));
-            key.ceiling = priority_ceiling.unwrap_or(key.ceiling.min(key.own));
+            (key.default, key.tier) = (key_priority.unwrap_or(key.default), tier.unwrap_or(key.tier));
+            key.ceiling = priority_ceiling.unwrap_or(key.ceiling.min(key.default));
         }
         self.pin_limits(keep, &TimedSubject::Tenant(found.scope), kinds);
         self.ignore_session_limits(&change);
-        self.left_out.extend(body.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name));
+        self.ignored_fields.extend(body.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, _)| name));
         self.scenario.tenants.insert(found.scope, tenant);
         Ok(())
     }
 
     fn pin_limits(&mut self, is_kept: bool, subject: &TimedSubject, kinds: Vec<TimedKind>) {
-        self.scenario.kept.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (subject.clone(), kind)));
+        self.scenario.pinned.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (subject.clone(), kind)));
     }
 
     /// Records changed session limits as ignored, because sessions are not replayed.
     fn ignore_session_limits(&mut self, change: &LimitsChange) {
         let set = change.apply_to(Limits::default());
         let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.get(&set) > 0);
-        self.left_out.extend(rows.map(|row| row.name.to_owned()));
+        self.ignored_fields.extend(rows.map(|row| row.name.to_owned()));
     }
 }
 

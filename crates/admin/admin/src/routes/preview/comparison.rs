@@ -33,8 +33,8 @@ const LISTED_MAX: usize = 3;
 /// The actual and replayed outcomes for the requests of one key, or of all keys.
 #[derive(Clone, Debug, Default)]
 pub(in crate::routes) struct ReplayComparison {
-    pub(in crate::routes) happened: Tally,
-    pub(in crate::routes) today: Tally,
+    pub(in crate::routes) actual: Tally,
+    pub(in crate::routes) baseline: Tally,
     pub(in crate::routes) changed: Tally,
     /// The outcomes under the changed limits with all estimates at their shortest and at their longest, if those
     /// replays were run.
@@ -52,18 +52,17 @@ pub(in crate::routes) fn group_by_key(
 ) -> Vec<([u8; 16], ReplayComparison)> {
     let mut keys: BTreeMap<[u8; 16], ReplayComparison> = BTreeMap::new();
     let streams = outcome.recorded.streams.iter().enumerate();
-    for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.who.team == team) {
-        let key = keys.entry(stream.who.key.unwrap_or_default()).or_default();
+    for (at, stream) in streams.filter(|(_, stream)| team.is_none() || stream.caller.team == team) {
+        let key = keys.entry(stream.caller.key.unwrap_or_default()).or_default();
         key.step_us = outcome.step_us;
-        key.happened.add(&outcome.recorded.tallies[at]);
-        key.today.add(&baseline[at]);
+        key.actual.add(&outcome.recorded.tallies[at]);
+        key.baseline.add(&baseline[at]);
         key.changed.add(&changed[at]);
     }
-    let mut keys: Vec<_> =
-        keys.into_iter().filter(|(_, key)| key.happened.requests + key.happened.tokens > 0).collect();
-    keys.sort_by_key(|(_, ReplayComparison { today: baseline, changed, .. })| {
+    let mut keys: Vec<_> = keys.into_iter().filter(|(_, key)| key.actual.requests + key.actual.tokens > 0).collect();
+    keys.sort_by_key(|(_, ReplayComparison { baseline, changed, .. })| {
         Reverse((
-            changed.refused.abs_diff(baseline.refused),
+            changed.rejected.abs_diff(baseline.rejected),
             changed.wait_us.abs_diff(baseline.wait_us),
             baseline.requests,
         ))
@@ -74,8 +73,8 @@ pub(in crate::routes) fn group_by_key(
 impl ReplayComparison {
     pub(in crate::routes) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
         all.fold(Self::default(), |mut sum, one| {
-            sum.happened.add(&one.happened);
-            sum.today.add(&one.today);
+            sum.actual.add(&one.actual);
+            sum.baseline.add(&one.baseline);
             sum.changed.add(&one.changed);
             if let Some(extremes) = &one.at_extremes {
                 sum.at_extremes.get_or_insert_default().iter_mut().zip(extremes).for_each(|(sum, one)| sum.add(one));
@@ -87,18 +86,18 @@ impl ReplayComparison {
 
     /// Returns whether the replay under the current limits matches what happened.
     pub(in crate::routes) fn is_confirmed(&self) -> bool {
-        let Self { happened, today, .. } = self;
+        let Self { actual: happened, baseline: today, .. } = self;
         let real_us = happened.wait_percentile_us(50);
         let [least_us, most_us] = MEDIAN_RANGE.map(|at| today.wait_percentile_us(at));
         let slack_us = (real_us * WAIT_PERCENT / 100).max(WAIT_SLACK_US + self.step_us);
-        happened.refused.abs_diff(today.refused) <= self.rejection_slack()
+        happened.rejected.abs_diff(today.rejected) <= self.rejection_slack()
             && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
     }
 
     /// Returns whether estimation errors could be visible under the changed limits. This is the case if enough requests
     /// have estimated responses or depend on how long permits are held.
     pub(super) fn depends_on_estimates(&self) -> bool {
-        self.changed.guessed.max(self.changed.met_permits) * ESTIMATED_ONE_IN >= self.changed.requests.max(1)
+        self.changed.estimated.max(self.changed.concurrency_limited) * ESTIMATED_ONE_IN >= self.changed.requests.max(1)
     }
 
     /// Returns whether the rejections and the median wait under the changed limits are known as precisely as is
@@ -108,7 +107,7 @@ impl ReplayComparison {
         let median_us = self.changed.wait_percentile_us(50);
         let slack_us = (median_us * WAIT_PERCENT / 100).max(PRECISE_SLACK_US + self.step_us);
         (self.at_extremes.is_some() || !self.depends_on_estimates())
-            && rejected.iter().all(|end| end.abs_diff(self.changed.refused) <= self.rejection_slack())
+            && rejected.iter().all(|end| end.abs_diff(self.changed.rejected) <= self.rejection_slack())
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
@@ -118,27 +117,27 @@ impl ReplayComparison {
             self.at_extremes.iter().flatten().map(metric).fold(first, |[min, max], one| [min.min(one), max.max(one)])
         };
         [
-            range([self.changed.refused; 2], |tally| tally.refused),
+            range([self.changed.rejected; 2], |tally| tally.rejected),
             range(MEDIAN_RANGE.map(|at| self.changed.wait_percentile_us(at)), |tally| tally.wait_percentile_us(50)),
         ]
     }
 
     fn rejection_slack(&self) -> u64 {
-        (self.happened.requests * REJECTED_PERCENT / 100).max(REJECTED_SLACK)
+        (self.actual.requests * REJECTED_PERCENT / 100).max(REJECTED_SLACK)
     }
 
     pub(super) fn newly_rejected(&self) -> u64 {
-        self.changed.refused.saturating_sub(self.today.refused)
+        self.changed.rejected.saturating_sub(self.baseline.rejected)
     }
 
     pub(super) fn newly_served(&self) -> u64 {
-        self.today.refused.saturating_sub(self.changed.refused)
+        self.baseline.rejected.saturating_sub(self.changed.rejected)
     }
 
     /// Returns the API form of the comparison.
     pub(super) fn view(&self) -> PreviewComparison {
         let outcome = |tally: &Tally| PreviewOutcome {
-            refused: tally.refused,
+            refused: tally.rejected,
             waited: tally.waited,
             wait_median_ms: tally.wait_percentile_us(50) / 1_000,
             wait_p95_ms: tally.wait_percentile_us(95) / 1_000,
@@ -148,11 +147,11 @@ impl ReplayComparison {
         };
         let [rejected, waits_us] = self.ranges();
         PreviewComparison {
-            requests: self.happened.requests,
+            requests: self.actual.requests,
             more_refused: self.newly_rejected(),
             served_after_all: self.newly_served(),
-            happened: outcome(&self.happened),
-            today: outcome(&self.today),
+            happened: outcome(&self.actual),
+            today: outcome(&self.baseline),
             changed: outcome(&self.changed),
             range: PreviewRange { refused: rejected, wait_median_ms: waits_us.map(|us| us / 1_000) },
             is_confirmed: self.is_confirmed(),
@@ -163,7 +162,7 @@ impl ReplayComparison {
 
 /// Summarizes the effect of the change in a few sentences. `keys` contains each key's name and outcomes.
 pub(super) fn summary(all: &ReplayComparison, keys: &[(String, &ReplayComparison)]) -> String {
-    if all.happened.requests == 0 {
+    if all.actual.requests == 0 {
         return "No requests were recorded in this period, so there is nothing to preview.".to_owned();
     }
     let part = |count: fn(&ReplayComparison) -> u64, verb: &str| {
@@ -183,13 +182,12 @@ pub(super) fn summary(all: &ReplayComparison, keys: &[(String, &ReplayComparison
     } else {
         parts.join(", and ")
     };
-    let first =
-        format!("Out of {}, this change would have {done}.", several(all.happened.requests, "recorded request"));
-    let ReplayComparison { today, changed, .. } = all;
-    let longer = keys.iter().max_by_key(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us));
-    let waits = match longer.filter(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us) > WAIT_SLACK_US) {
+    let first = format!("Out of {}, this change would have {done}.", several(all.actual.requests, "recorded request"));
+    let ReplayComparison { baseline: today, changed, .. } = all;
+    let longer = keys.iter().max_by_key(|(_, key)| key.changed.wait_us.abs_diff(key.baseline.wait_us));
+    let waits = match longer.filter(|(_, key)| key.changed.wait_us.abs_diff(key.baseline.wait_us) > WAIT_SLACK_US) {
         None => "Queue times would not change.".to_owned(),
-        Some((name, key)) if key.changed.wait_percentile_us(50) == key.today.wait_percentile_us(50) => format!(
+        Some((name, key)) if key.changed.wait_percentile_us(50) == key.baseline.wait_percentile_us(50) => format!(
             "Total queue time would have been {} instead of {}. Key \"{name}\" is affected most, mainly in its \
              slowest requests.",
             span(changed.wait_us),
@@ -201,7 +199,7 @@ pub(super) fn summary(all: &ReplayComparison, keys: &[(String, &ReplayComparison
             span(changed.wait_us),
             span(today.wait_us),
             span(key.changed.wait_percentile_us(50)),
-            span(key.today.wait_percentile_us(50))
+            span(key.baseline.wait_percentile_us(50))
         ),
     };
     let cost = match (changed.cost_nano_usd, today.cost_nano_usd) {
@@ -231,7 +229,7 @@ mod tests {
     }
 
     fn compared(changed: Tally) -> ReplayComparison {
-        ReplayComparison { happened: tally(0, &[(1_000, 0)]), changed, ..ReplayComparison::default() }
+        ReplayComparison { actual: tally(0, &[(1_000, 0)]), changed, ..ReplayComparison::default() }
     }
 
     #[test]
@@ -241,8 +239,8 @@ mod tests {
         assert_eq!((view.is_close, view.range.wait_median_ms), (false, [0, 4_194]));
         let actual = tally(0, &[(510, 0), (490, 4_096)]);
         let replayed = |short| ReplayComparison {
-            happened: actual.clone(),
-            today: tally(0, &[(short, 0), (1_000 - short, 4_096)]),
+            actual: actual.clone(),
+            baseline: tally(0, &[(short, 0), (1_000 - short, 4_096)]),
             ..ReplayComparison::default()
         };
         assert!(replayed(490).is_confirmed() && !replayed(450).is_confirmed());
@@ -252,7 +250,7 @@ mod tests {
     fn estimated_rejections_are_close_only_if_assumptions_matter_little() {
         let rejecting = |rejected: u64| tally(rejected, &[(1_000 - rejected, 0)]);
         let mut changed = rejecting(100);
-        changed.guessed = 300;
+        changed.estimated = 300;
         let between = |extremes: Option<[u64; 2]>| {
             let view = ReplayComparison {
                 at_extremes: extremes.map(|extremes| extremes.map(rejecting)),

@@ -285,7 +285,7 @@ async fn every_change_is_audited_once_with_its_actor() {
     }
     // Routes that write their own audit entry must be tested here. The route table audits all other routes.
     let own =
-        route_table::routes().into_iter().filter(|route| route.audit == crate::routes::route::AuditRule::ByItself);
+        route_table::routes().into_iter().filter(|route| route.audit == crate::routes::route::AuditRule::InHandler);
     // Price updates need a catalog and are audited by the price import. A refund needs recorded requests, so
     // `tests/it/decisions.rs` covers it.
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {

@@ -10,11 +10,11 @@ pub(crate) struct NodeSyncStatus {
     /// The node's ID.
     pub id: u64,
     /// Whether the node has applied the document.
-    pub has_it: bool,
+    pub is_applied: bool,
     /// Whether the node responded.
-    pub answers: bool,
+    pub is_reachable: bool,
     /// The reason why the node has not applied the document.
-    pub why: Option<String>,
+    pub reason: Option<String>,
 }
 
 /// A peer's ID with its response, or with the reason why there was no response.
@@ -26,7 +26,8 @@ pub(super) fn name(prefix: &str, hash: &Hash) -> String {
 
 /// Returns whether a message is about documents of type `K`.
 pub(crate) fn is_for_kind<K: Kind>(message: &SettingsMessage) -> bool {
-    let mut names = message.given.iter().map(|given| &given.name).chain(message.known.iter().map(|known| &known.name));
+    let mut names =
+        message.updates.iter().map(|given| &given.name).chain(message.known.iter().map(|known| &known.name));
     names.any(|name| name.starts_with(K::PREFIX))
 }
 
@@ -36,7 +37,7 @@ pub(super) fn setting(prefix: &str, hash: &Hash, written: &VersionedDocument) ->
 
 /// Builds the request for a document that this node lacks.
 pub(super) fn fetch_request(prefix: &str, hash: &Hash) -> KnownSetting {
-    KnownSetting { name: name(prefix, hash), version: Version::default(), is_overruled: true }
+    KnownSetting { name: name(prefix, hash), version: Version::default(), is_overridden: true }
 }
 
 /// Lists all documents that a node has. Documents that are not in effect are marked as overruled.
@@ -44,7 +45,7 @@ pub(super) fn inventory(prefix: &str, stored: &StoredDocuments) -> Vec<KnownSett
     let known = |(hash, written): (&Hash, &VersionedDocument)| KnownSetting {
         name: name(prefix, hash),
         version: written.version,
-        is_overruled: stored.in_force != Some(*hash),
+        is_overridden: stored.active_hash != Some(*hash),
     };
     stored.documents.iter().map(known).collect()
 }
@@ -88,11 +89,11 @@ pub(super) fn sync_status(prefix: &str, (id, response): &PeerResponse, hash: &Ha
         Err(reason) => Some(reason.clone()),
         Ok(response) => match response.known.iter().find(|known| known.name == name) {
             None => Some("the node has not received the latest settings yet".to_owned()),
-            Some(known) if known.is_overruled => Some("the node has not applied the latest settings yet".to_owned()),
+            Some(known) if known.is_overridden => Some("the node has not applied the latest settings yet".to_owned()),
             Some(_) => None,
         },
     };
-    NodeSyncStatus { id: *id, has_it: reason.is_none(), answers: response.is_ok(), why: reason }
+    NodeSyncStatus { id: *id, is_applied: reason.is_none(), is_reachable: response.is_ok(), reason }
 }
 
 #[cfg(test)]
@@ -107,26 +108,27 @@ mod tests {
         let body = crate::settings::rule_documents::tests::document(3);
         let written = VersionedDocument { version: Version { number: 3, node: 2 }, body };
         let hash = written.hash();
-        let stored = StoredDocuments { in_force: Some(hash), documents: [(hash, written.clone())].into() };
+        let stored = StoredDocuments { active_hash: Some(hash), documents: [(hash, written.clone())].into() };
         let requested = [fetch_request(PREFIX, &hash)];
         let message = SettingsMessage {
-            given: requested_documents(PREFIX, &stored, &requested),
+            updates: requested_documents(PREFIX, &stored, &requested),
             known: inventory(PREFIX, &stored),
         };
         assert!(is_for_kind::<Rules>(&message) && !is_for_kind::<Rules>(&SettingsMessage::default()));
         assert_eq!(requested_documents(PREFIX, &stored, &[fetch_request(PREFIX, &[0; 32])]), []);
         assert_eq!(requested_documents(PREFIX, &stored, &inventory(PREFIX, &stored)), []);
-        assert_eq!(read::<Rules>(message.given[0].clone()), Ok(written));
-        let damaged = Setting { body: b"{}".to_vec(), ..message.given[0].clone() };
+        assert_eq!(read::<Rules>(message.updates[0].clone()), Ok(written));
+        let damaged = Setting { body: b"{}".to_vec(), ..message.updates[0].clone() };
         assert_eq!(read::<Rules>(damaged).unwrap_err(), "the guardrail settings were corrupted in transit");
         assert!(
-            sync_status(PREFIX, &(1, Ok(message.clone())), &hash).has_it && has_document(PREFIX, &Ok(message), &hash)
+            sync_status(PREFIX, &(1, Ok(message.clone())), &hash).is_applied
+                && has_document(PREFIX, &Ok(message), &hash)
         );
-        let known = inventory(PREFIX, &StoredDocuments { in_force: None, ..stored });
+        let known = inventory(PREFIX, &StoredDocuments { active_hash: None, ..stored });
         let waits = SettingsMessage { known, ..SettingsMessage::default() };
         let shown = sync_status(PREFIX, &(1, Ok(waits)), &hash);
         assert_eq!(
-            (shown.has_it, shown.why.as_deref()),
+            (shown.is_applied, shown.reason.as_deref()),
             (false, Some("the node has not applied the latest settings yet"))
         );
     }

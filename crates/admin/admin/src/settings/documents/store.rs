@@ -62,32 +62,32 @@ struct Row {
 #[derive(Debug)]
 pub(super) struct Store {
     path: PathBuf,
-    held: StoredDocuments,
+    contents: StoredDocuments,
 }
 
 /// The documents that a node has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct StoredDocuments {
-    pub(super) in_force: Option<Hash>,
+    pub(super) active_hash: Option<Hash>,
     pub(super) documents: BTreeMap<Hash, VersionedDocument>,
 }
 
 impl StoredDocuments {
     /// Returns the document in effect on this node.
     pub(super) fn active(&self) -> Option<&VersionedDocument> {
-        self.documents.get(&self.in_force?)
+        self.documents.get(&self.active_hash?)
     }
 
     /// Drops the documents that can no longer take effect. The next document in the ledger always has a higher number.
     fn drop_earlier(&mut self) {
         let number = self.active().map_or(0, |present| present.version.number);
-        let active_hash = self.in_force;
+        let active_hash = self.active_hash;
         self.documents.retain(|hash, written| Some(*hash) == active_hash || written.version.number > number);
     }
 
     /// Drops the oldest pending changes in excess of `PENDING_MAX`.
     fn drop_surplus(&mut self) {
-        let active_hash = self.in_force;
+        let active_hash = self.active_hash;
         while self.documents.len() > PENDING_MAX + 1 {
             let waiting = self.documents.iter().filter(|(hash, _)| Some(**hash) != active_hash);
             let Some(oldest) = waiting.min_by_key(|(_, written)| written.version).map(|(hash, _)| *hash) else {
@@ -107,11 +107,11 @@ impl Store {
                 from another node, {fallback_note}");
             StoredDocuments::default()
         });
-        Self { path, held: contents }
+        Self { path, contents }
     }
 
     pub(super) fn documents(&self) -> &StoredDocuments {
-        &self.held
+        &self.contents
     }
 
     /// Adds a document, writing to disk first.
@@ -124,7 +124,7 @@ impl Store {
 
     /// Removes the document of a failed change.
     pub(super) fn remove(&mut self, hash: &Hash) -> io::Result<()> {
-        if self.held.in_force == Some(*hash) {
+        if self.contents.active_hash == Some(*hash) {
             return Ok(());
         }
         self.change(|contents| _ = contents.documents.remove(hash))
@@ -133,17 +133,17 @@ impl Store {
     /// Records the document in effect and drops earlier documents.
     pub(super) fn activate(&mut self, hash: Hash) -> io::Result<()> {
         self.change(|contents| {
-            contents.in_force = Some(hash);
+            contents.active_hash = Some(hash);
             contents.drop_earlier();
         })
     }
 
     fn change(&mut self, change: impl FnOnce(&mut StoredDocuments)) -> io::Result<()> {
-        let mut contents = self.held.clone();
+        let mut contents = self.contents.clone();
         change(&mut contents);
-        if contents != self.held {
+        if contents != self.contents {
             write(&self.path, &contents)?;
-            self.held = contents;
+            self.contents = contents;
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ fn read(path: &Path) -> Result<StoredDocuments, String> {
         (written.hash(), written)
     });
     let active_hash = stored.in_force.and_then(|text| hex::decode(text).ok()?.try_into().ok());
-    Ok(StoredDocuments { in_force: active_hash, documents: documents.collect() })
+    Ok(StoredDocuments { active_hash, documents: documents.collect() })
 }
 
 fn write(path: &Path, contents: &StoredDocuments) -> io::Result<()> {
@@ -172,7 +172,7 @@ fn write(path: &Path, contents: &StoredDocuments) -> io::Result<()> {
         Row { number, node, body: written.body.clone() }
     };
     let documents = contents.documents.values().map(row).collect();
-    let file = DocumentFile { version: VERSION, in_force: contents.in_force.map(hex::encode), documents };
+    let file = DocumentFile { version: VERSION, in_force: contents.active_hash.map(hex::encode), documents };
     private_file::write(path, &serde_json::to_vec(&file)?)
 }
 

@@ -44,7 +44,7 @@ fn used() -> Spend {
 /// Starts a request on a node. Returns its ticket and whether it was admitted in memory.
 fn begin(rig: &mut Rig, node: usize, request: &Request) -> (Option<Ticket>, bool) {
     rig.run(1_000);
-    if let Decision::Go(ticket) = rig.admit(node, request) {
+    if let Decision::Admit(ticket) = rig.admit(node, request) {
         return (Some(ticket), true);
     }
     rig.exchange_all();

@@ -17,7 +17,7 @@ fn with_slice() -> Rig {
 }
 
 fn is_admitted(rig: &mut Rig, tokens: u64) -> bool {
-    matches!(rig.admit(0, &request(tokens)), Decision::Go(_))
+    matches!(rig.admit(0, &request(tokens)), Decision::Admit(_))
 }
 
 #[test]
@@ -149,14 +149,14 @@ fn a_request_queued_on_another_node_is_not_overtaken_by_local_admission() {
 #[test]
 fn a_ticket_is_sent_within_delta_and_within_the_lease() {
     let mut rig = with_slice();
-    let Decision::Go(first) = rig.admit(0, &request(10)) else { panic!("there is a slice") };
+    let Decision::Admit(first) = rig.admit(0, &request(10)) else { panic!("there is a slice") };
     let now = rig.boot_time(0);
     let late = crate::time::BootTime(now.0 + SEND_TIMEOUT_US);
     assert!(rig.holder(0).can_send(crate::time::BootTime(late.0 - 1), &first));
     assert!(!rig.holder(0).can_send(late, &first));
     let end = rig.holder(0).lease_until();
     rig.advance_time(end.0 - now.0 - 10);
-    let Decision::Go(last) = rig.admit(0, &request(10)) else { panic!("the lease stands") };
+    let Decision::Admit(last) = rig.admit(0, &request(10)) else { panic!("the lease stands") };
     assert!(rig.holder(0).can_send(crate::time::BootTime(end.0 - 1), &last));
     assert!(!rig.holder(0).can_send(end, &last));
 }
@@ -206,7 +206,7 @@ fn ten_thousand_uncontended_requests_take_less_than_two_hundred_entries() {
         // Send 1,000 requests per second, each of which takes 20 ms.
         rig.run(1_000);
         match rig.admit(0, &request(100)) {
-            Decision::Go(ticket) => running.push_back(ticket),
+            Decision::Admit(ticket) => running.push_back(ticket),
             Decision::Wait(_) => {
                 waited += 1;
                 rig.exchange_all();

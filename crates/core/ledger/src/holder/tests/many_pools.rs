@@ -101,7 +101,7 @@ impl Node {
     fn ask(&mut self, pool: u32) {
         let request = Request { pool: PoolId(pool), ..request(100) };
         match self.holder.admit(self.now, &request) {
-            Decision::Go(ticket) => self.holder.settle(ticket, Spend::tokens(10)),
+            Decision::Admit(ticket) => self.holder.settle(ticket, Spend::tokens(10)),
             Decision::Wait(_) => assert_eq!(self.exchange_all(), 1),
             refused => panic!("{refused:?}"),
         }

@@ -37,7 +37,7 @@ fn degraded_mode_starts_after_the_lease_expires_and_requests_have_queued_a_while
     let outcomes = rig.holder(0).serve(now);
     assert!(matches!(outcomes[..], [(_, WaitOutcome::Granted { .. })]), "{outcomes:?}");
     // From now on, no request is queued, regardless of the limit.
-    (0..50).for_each(|_| assert!(matches!(rig.admit(0, &request(400)), Decision::Go(_))));
+    (0..50).for_each(|_| assert!(matches!(rig.admit(0, &request(400)), Decision::Admit(_))));
     assert_eq!(rig.holder(0).served_without_lease().1, 51);
     // Once the leader is reachable again, the limits apply again.
     rig.reconnect(0);
@@ -86,7 +86,7 @@ fn a_share_refunds_unused_units_and_charges_overruns() {
     holder.set_pool(POOL, limits);
     holder.set_share(BootTime(0), POOL, Some(limits), BootTime(0));
     let full = BootTime(2_000_000);
-    let Decision::Go(ticket) = holder.admit(full, &request(1_000)) else { panic!("the share is full") };
+    let Decision::Admit(ticket) = holder.admit(full, &request(1_000)) else { panic!("the share is full") };
     assert!(ticket.is_without_lease());
     assert!(matches!(holder.admit(full, &request(0)), Decision::Wait(_)), "its permit is in use");
     holder.settle(ticket, Spend::tokens(300));
@@ -105,7 +105,7 @@ fn a_shrinking_share_reduces_its_permits_before_the_change_is_persisted() {
     holder.start(BootTime(0), 1, Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 });
     holder.set_share(BootTime(0), POOL, Some(with(2)), BootTime(0));
     let go = |holder: &mut LeaseHolder| match holder.admit(BootTime(1), &request(1)) {
-        Decision::Go(ticket) => ticket,
+        Decision::Admit(ticket) => ticket,
         other => panic!("{other:?}"),
     };
     let first = go(&mut holder);

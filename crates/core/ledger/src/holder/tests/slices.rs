@@ -29,7 +29,7 @@ fn nodes(count: usize) -> Rig {
 fn ask(rig: &mut Rig, node: usize, request: &Request) -> (bool, bool) {
     rig.run(1_000);
     let (ticket, is_local) = match rig.admit(node, request) {
-        Decision::Go(ticket) => (Some(ticket), true),
+        Decision::Admit(ticket) => (Some(ticket), true),
         _ => {
             rig.exchange_all();
             (rig.take_granted(node).pop(), false)
@@ -85,7 +85,7 @@ fn a_quota_is_fully_used_and_rejects_only_after_nodes_return_their_slices() {
     }
     assert_eq!((admitted, refused), (2_000, 1_000));
     assert!(local > 1_000, "{local} in memory");
-    assert!(rig.rejections().values().all(|outcome| matches!(outcome, WaitOutcome::Refused { .. })));
+    assert!(rig.rejections().values().all(|outcome| matches!(outcome, WaitOutcome::Rejected { .. })));
     assert_eq!(used(&rig, &limits), (2_000 * COST, 0));
 }
 
@@ -95,7 +95,7 @@ fn a_slice_from_the_previous_day_admits_nothing() {
     let limits = limits(100_000_000);
     let request = tenant_request(5, COST, None, &[limits]);
     (0..1_000).for_each(|_| assert!(ask(&mut rig, 0, &request).0));
-    assert!(matches!(rig.admit(0, &request), Decision::Go(_)));
+    assert!(matches!(rig.admit(0, &request), Decision::Admit(_)));
     let tomorrow = Windows { day: 1, ..Windows::default() };
     rig.holder(0).set_windows(tomorrow, tomorrow);
     assert!(matches!(rig.admit(0, &request), Decision::Wait(_)));
@@ -121,13 +121,13 @@ fn the_remaining_quota_is_exact_while_slices_are_granted_and_returned() {
     for item in 1..=1_000 {
         rig.run(10_000);
         let ticket = match rig.admit(0, &request) {
-            Decision::Go(ticket) => ticket,
+            Decision::Admit(ticket) => ticket,
             _ => {
                 rig.exchange_all();
                 rig.take_granted(0).pop().unwrap()
             }
         };
-        assert_eq!(ticket.remaining_quota().quota, Some(most - item * COST));
+        assert_eq!(ticket.remaining_quota().tokens, Some(most - item * COST));
         rig.holder(0).settle(ticket, Spend::tokens(COST));
     }
 }
@@ -145,10 +145,10 @@ fn the_remaining_quota_counts_a_request_that_waited_for_a_slice_in_flight() {
         rig.run_round(contact.into_iter().collect());
         rig.exchange_all();
         let ticket = match decision {
-            Decision::Go(ticket) => ticket,
+            Decision::Admit(ticket) => ticket,
             _ => rig.take_granted(0).pop().unwrap(),
         };
-        assert_eq!(ticket.remaining_quota().quota, Some(most - item * COST));
+        assert_eq!(ticket.remaining_quota().tokens, Some(most - item * COST));
         rig.holder(0).settle(ticket, Spend::tokens(COST));
     }
 }

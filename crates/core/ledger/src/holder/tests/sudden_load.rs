@@ -50,7 +50,7 @@ fn decided_by_the_leader(request: &Request) -> usize {
             decisions.extend(rig.take_granted(node).into_iter().map(|ticket| (now + ANSWER_US, (node, ticket))));
             for _ in 0..std::mem::take(idle) {
                 match rig.admit(node, request) {
-                    Decision::Go(ticket) => decisions.push((now + ANSWER_US, (node, ticket))),
+                    Decision::Admit(ticket) => decisions.push((now + ANSWER_US, (node, ticket))),
                     _ => decided += 1,
                 }
                 contacts.extend(rig.next_message(node).map(|contact| (now + WAY_US, contact)));

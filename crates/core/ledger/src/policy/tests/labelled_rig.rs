@@ -41,7 +41,7 @@ impl LabelledRig {
     /// Submits a request like `ask`, but without advancing time or exchanging messages.
     pub(super) fn ask_at_once(&mut self, node: usize, label: char, request: &Request) {
         match self.rig.admit(node, request) {
-            Decision::Go(ticket) => self.serve(node, label, ticket, request.spend.tokens),
+            Decision::Admit(ticket) => self.serve(node, label, ticket, request.spend.tokens),
             Decision::Wait(wait) => _ = self.waits.insert((node, wait), (label, request.spend.tokens)),
             other => panic!("{label}: {other:?}"),
         }
@@ -76,7 +76,7 @@ impl LabelledRig {
             let (label, tokens) = self.waits.remove(&(node, wait)).expect("each wait ends once");
             match outcome {
                 WaitOutcome::Granted { ticket, .. } => self.serve(node, label, ticket, tokens),
-                WaitOutcome::Refused { retry_us, .. } => self.refused.push((label, retry_us)),
+                WaitOutcome::Rejected { retry_us, .. } => self.refused.push((label, retry_us)),
             }
         }
     }

@@ -133,9 +133,9 @@ fn a_request_that_can_never_fit_the_limit_is_rejected_immediately() {
     let limit = BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 };
     let mut labelled = LabelledRig::new(1, token_limits(limit), STRICT);
     let never = labelled.rig.admit(0, &request(1_001));
-    assert_eq!(never, Decision::Never { dimension: Dimension::Tokens, most: 1_000 });
+    assert_eq!(never, Decision::TooLarge { dimension: Dimension::Tokens, max: 1_000 });
     labelled.rig.set_pool(PoolLimits { concurrent: Some(0), ..PoolLimits::default() });
-    assert_eq!(labelled.rig.admit(0, &request(1)), Decision::Never { dimension: Dimension::Concurrent, most: 0 });
+    assert_eq!(labelled.rig.admit(0, &request(1)), Decision::TooLarge { dimension: Dimension::Concurrent, max: 0 });
 }
 
 #[test]

@@ -247,7 +247,8 @@ impl History {
                 let Some((seq, hold)) = self.nodes[node].take_reserved(which) else { return };
                 let slot = self.now.slot();
                 let sent = self.sent.len();
-                let run = Run { seq: Some((seq, hold.tenants)), cost: hold.amounts, slot, since: self.now, sent };
+                let run =
+                    Run { seq: Some((seq, hold.holds_tenant_limits)), cost: hold.amounts, slot, since: self.now, sent };
                 self.sent.push((self.now, hold.amounts.tokens));
                 self.nodes[node].start(run);
             }

@@ -127,14 +127,14 @@ impl Script {
         let entry = Entry { proposer_term, stamp: self.stamp, ops };
         let applied = self.state.apply(at, &entry);
         self.log.push((at, entry));
-        if applied.void {
+        if applied.is_void {
             writeln!(output, "{commands}: void").unwrap();
         }
         for (command, outcome) in commands.split(" ; ").zip(applied.outcomes) {
             let short: Vec<&str> = command.split_whitespace().take(3).collect();
             writeln!(output, "{}: {}", short.join(" "), show_outcome(&outcome)).unwrap();
         }
-        for Effect::QuotaReached { scope, kind, window, percent, used, most } in applied.effects {
+        for Effect::QuotaReached { scope, kind, window, percent, used, limit: most } in applied.effects {
             let scope = show_scope(scope);
             let name = quota_name(kind);
             writeln!(output, "  {scope} has reached {percent} % of {name} {window}: {used} of {most}").unwrap();

@@ -45,7 +45,7 @@ fn a_served_model_gets_the_price_of_its_upstream_model() {
         [("chat", 400), ("gemini-4", 2_000), ("gpt-6", 10_000), ("gpt-6-mini", 1_000), ("ours", 11_000)]
     );
     assert_eq!(selection.not_found, ["llama".to_owned()].into());
-    assert_eq!(selection.at_nothing, ["gpt-unknown".to_owned()].into());
+    assert_eq!(selection.zero_priced, ["gpt-unknown".to_owned()].into());
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_pattern_selects_all_matches_and_an_explicit_model_overrides_it() {
         served("best-*", &[(Some("gemini-4"), "127.0.0.1")]),
     ]));
     assert_eq!(inputs(&selection), [("best-*", 3_000), ("gpt-6", 10_000), ("gpt-6-mini", 10_000), ("gpt-6-nano", 500)]);
-    assert_eq!(selection.not_taken, [("input_cost_per_token_overnight".to_owned(), 1)].into());
+    assert_eq!(selection.unsupported_fields, [("input_cost_per_token_overnight".to_owned(), 1)].into());
 }
 
 #[test]

@@ -43,10 +43,10 @@ fn hash(cells: &[Value]) -> u128 {
     };
     for cell in cells {
         match cell {
-            Value::Whole(Some(number)) => part(1, &number.to_le_bytes()),
+            Value::Integer(Some(number)) => part(1, &number.to_le_bytes()),
             Value::Text(Some(text)) => part(2, text.as_bytes()),
             Value::Bytes(Some(bytes)) => part(3, bytes),
-            Value::Whole(None) | Value::Text(None) | Value::Bytes(None) => part(0, &[]),
+            Value::Integer(None) | Value::Text(None) | Value::Bytes(None) => part(0, &[]),
         }
     }
     let mut first = [0; 16];

@@ -137,7 +137,7 @@ async fn store_token_key(
     let priority = claims.priority().or(members.priority);
     let has_role = user.is_some() && claims.role().is_some_and(|role| role != Role::GatewayUser);
     // A token cannot create keys, because they would outlive it.
-    let scopes = scopes(|group| group != RouteGroup::Own && (has_role || group != RouteGroup::Admin))?;
+    let scopes = scopes(|group| group != RouteGroup::SelfService && (has_role || group != RouteGroup::Admin))?;
     let id = match known {
         Some(row) if is_enabled(row)? && has_same_claims(row, claims)? && row.optional_bytes("user_id")? == user => {
             row.bytes("id")?

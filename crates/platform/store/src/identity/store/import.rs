@@ -47,7 +47,7 @@ pub struct ImportedKey {
     /// The settings to apply. They also determine the expiration time of a new key.
     pub change: KeyChange,
     /// The key's earlier secrets with their expiration times.
-    pub earlier: Vec<(KeyHash, u64)>,
+    pub earlier_secrets: Vec<(KeyHash, u64)>,
     /// The source of the entry.
     pub source: Option<Source>,
 }
@@ -125,7 +125,7 @@ async fn import_owner(tx: &mut DbTransaction, owner: &ImportedOwner, actor: &Act
         _ => "UPDATE users SET origin = $2, origin_said = $3 WHERE id = $1",
     });
     if let Some(source) = &owner.source {
-        tx.run(note.bind(id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
+        tx.run(note.bind(id).bind(source.origin.as_str()).bind(source.imported_json.as_str())).await?;
     }
     Ok(())
 }
@@ -159,14 +159,14 @@ async fn import_key(tx: &mut DbTransaction, key: &ImportedKey, actor: &Actor) ->
     } else {
         update_key(tx, &KeyRef::Id(key.id), &key.change, actor).await?;
     }
-    for (hash, ends_at) in &key.earlier {
+    for (hash, ends_at) in &key.earlier_secrets {
         let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3) \
                         ON CONFLICT (key_hash) DO UPDATE SET ends_at = excluded.ends_at");
         tx.run(keep.bind(hash.0).bind(key.id).bind(*ends_at)).await?;
     }
     if let Some(source) = &key.source {
         let note = sql("UPDATE api_keys SET origin = $2, origin_said = $3 WHERE id = $1");
-        tx.run(note.bind(key.id).bind(source.origin.as_str()).bind(source.said.as_str())).await?;
+        tx.run(note.bind(key.id).bind(source.origin.as_str()).bind(source.imported_json.as_str())).await?;
     }
     Ok(())
 }

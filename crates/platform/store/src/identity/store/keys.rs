@@ -114,7 +114,7 @@ impl Store {
     pub(in crate::identity) async fn list(
         &self,
         with_revoked: bool,
-        ListPage { after, part, team, user }: &ListPage,
+        ListPage { after, name_contains: part, team, user }: &ListPage,
     ) -> Result<Vec<Key>, StoreError> {
         let (created_at, id) = page_cursor(self, "SELECT created_at FROM api_keys WHERE id = $1", *after).await?;
         let active_condition = if with_revoked { "" } else { "AND revoked_at IS NULL " };
@@ -299,8 +299,8 @@ pub(super) async fn insert_key(
     .bind(non_empty(&new.tag))
     .bind(profile)
     .bind(new.suspended_at)
-    .bind(non_empty(&new.people_by))
-    .bind(non_empty(&new.people_profile));
+    .bind(non_empty(&new.end_user_source))
+    .bind(non_empty(&new.end_user_profile));
     let inserted = tx.run(bind_access(insert, &new, &settings)).await;
     inserted.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     tx.run(metadata(hash, &new, 1, now, now)).await?;
@@ -356,8 +356,8 @@ pub(super) async fn update_key(
     .bind(non_empty(&new.tag))
     .bind(profile.as_deref())
     .bind(new.suspended_at)
-    .bind(non_empty(&new.people_by))
-    .bind(non_empty(&new.people_profile));
+    .bind(non_empty(&new.end_user_source))
+    .bind(non_empty(&new.end_user_profile));
     let updated = tx.run(bind_access(update, &new, &settings)).await;
     updated.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     if old.is_sign_in() && actor.is_admin() {
@@ -460,7 +460,7 @@ pub(super) async fn lock_row(tx: &mut DbTransaction, which: &KeyRef) -> Result<R
 
 /// Checks that the key's user, team and end-user profile exist.
 async fn owners_exist(tx: &mut DbTransaction, key: &NewKey) -> Result<(), StoreError> {
-    profiles::exists(tx, "people_profile", &key.people_profile).await?;
+    profiles::exists(tx, "people_profile", &key.end_user_profile).await?;
     if let Some(user) = key.user {
         let query = sql("SELECT id FROM users WHERE id = $1 AND disabled_at IS NULL").bind(user);
         tx.fetch_optional(query).await?.ok_or_else(|| {
@@ -510,7 +510,7 @@ fn detail(key: &NewKey) -> serde_json::Value {
         "user": key.user.map(hex::encode), "team": key.team.map(hex::encode),
         "scopes": key.scopes.names().collect::<Vec<_>>(), "models": key.models, "tag": non_empty(&key.tag),
         "expires_at": key.expires_at, "profile": non_empty(&key.profile), "suspended_at": key.suspended_at,
-        "people_by": non_empty(&key.people_by), "people_profile": non_empty(&key.people_profile),
+        "people_by": non_empty(&key.end_user_source), "people_profile": non_empty(&key.end_user_profile),
         "allowed_ips": key.allowed_ips,
     })
 }

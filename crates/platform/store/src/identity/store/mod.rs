@@ -72,7 +72,7 @@ pub struct ListPage {
     /// If set, only items created after the item with this ID are listed.
     pub after: Option<[u8; 16]>,
     /// A substring that names must contain.
-    pub part: String,
+    pub name_contains: String,
     /// If set, only items that belong to this team are listed.
     pub team: Option<[u8; 16]>,
     /// If set, only items that belong to this user are listed.

@@ -18,7 +18,7 @@ pub struct OutboxRow {
     /// The ID of the outbox row.
     pub id: u64,
     /// The change to deliver.
-    pub what: LedgerChange,
+    pub change: LedgerChange,
 }
 
 /// A change that the ledger must receive.
@@ -27,7 +27,7 @@ pub enum LedgerChange {
     /// The limits of a tenant have changed.
     Limits(Scope),
     /// A key's secret has become invalid.
-    Ended(KeyHash),
+    SecretRevoked(KeyHash),
 }
 
 pub(super) async fn limits_changed(tx: &mut DbTransaction, scope: Scope, version: u64) -> Result<(), StoreError> {
@@ -90,13 +90,13 @@ impl Store {
         rows.iter()
             .map(|row| {
                 let ledger_change = match row.optional_bytes("key_hash")? {
-                    Some(hash) => LedgerChange::Ended(KeyHash(hash)),
+                    Some(hash) => LedgerChange::SecretRevoked(KeyHash(hash)),
                     None => LedgerChange::Limits(Scope {
                         kind: parse_kind(&row.text("scope_kind")?)?,
                         id: row.bytes("scope_id")?,
                     }),
                 };
-                Ok(OutboxRow { id: row.unsigned("id")?, what: ledger_change })
+                Ok(OutboxRow { id: row.unsigned("id")?, change: ledger_change })
             })
             .collect()
     }

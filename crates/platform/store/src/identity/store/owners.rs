@@ -123,7 +123,7 @@ impl Store {
     pub(in crate::identity) async fn owners(
         &self,
         kind: ScopeKind,
-        ListPage { after, part, team, user: _ }: &ListPage,
+        ListPage { after, name_contains: part, team, user: _ }: &ListPage,
     ) -> Result<Vec<Owner>, StoreError> {
         let made = match kind {
             ScopeKind::Team => "SELECT created_at FROM teams WHERE id = $1",
@@ -288,7 +288,7 @@ pub(super) async fn load_limits(tx: &mut DbTransaction, kind: ScopeKind, id: [u8
 fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     match new.kind {
         ScopeKind::Team => {
-            let MemberKeys { profile, models, priority, most } = &new.members;
+            let MemberKeys { profile, models, priority, max_keys: most } = &new.members;
             let list = |names: &Vec<String>| (!names.is_empty()).then(|| Value::from(names.clone()).to_string());
             let models = list(models);
             let regions = list(&new.regions);
@@ -413,7 +413,7 @@ fn detail(new: &NewOwner) -> Value {
         detail["role"] = new.role.as_str().into();
         detail["team"] = new.team.map(hex::encode).into();
     } else if new.members != MemberKeys::default() {
-        let MemberKeys { profile, models, priority, most } = &new.members;
+        let MemberKeys { profile, models, priority, max_keys: most } = &new.members;
         detail["member_profile"] = non_empty(profile).into();
         detail["member_models"] = models.clone().into();
         detail["member_priority"] = priority.map(|priority| priority.0).into();

@@ -31,7 +31,7 @@ pub struct Profile {
     /// The profile's version, which increases with every update.
     pub version: u64,
     /// The numbers of keys, users and teams that use the profile.
-    pub had_by: [u64; 3],
+    pub use_counts: [u64; 3],
 }
 
 /// The queries that count the keys, users and teams with a profile, in the order of [`Profile::use_counts`].
@@ -59,7 +59,7 @@ impl Store {
                 limits,
                 allowed_ips: rows::allowed_ips(&row, "allowed_ips")?,
                 version,
-                had_by: use_counts,
+                use_counts,
             });
         }
         Ok(profiles)

@@ -70,7 +70,7 @@ impl Store {
                 return Err(StoreError::Invalid { field: "quota", problem });
             }
             let raised_to = now.saturating_add(amount);
-            set(&mut tx, tenant, quota, raised_to, actor).await?;
+            set_quota(&mut tx, tenant, quota, raised_to, actor).await?;
             let insert = sql("INSERT INTO extra_limits (scope_kind, scope_id, quota, amount, ends_at, raised_to) \
                               VALUES ($1, $2, $3, $4, $5, $6)")
             .bind(format::kind(tenant.kind))
@@ -115,12 +115,13 @@ async fn revert_increase(tx: &mut DbTransaction, increase: &QuotaIncrease, actor
     tx.run(delete).await?;
     let Ok(limits) = load_limits(tx, increase.scope).await else { return Ok(()) };
     if limits.quota(increase.quota) == increase.raised_to {
-        set(tx, increase.scope, increase.quota, increase.raised_to.saturating_sub(increase.amount), actor).await?;
+        set_quota(tx, increase.scope, increase.quota, increase.raised_to.saturating_sub(increase.amount), actor)
+            .await?;
     }
     Ok(())
 }
 
-async fn set(
+async fn set_quota(
     tx: &mut DbTransaction,
     tenant: Scope,
     quota: QuotaKind,

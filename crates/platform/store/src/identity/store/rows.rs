@@ -83,9 +83,9 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
         revoked_at: row.optional_unsigned("revoked_at")?,
         profile: row.optional_text("profile")?,
         suspended_at: row.optional_unsigned("own_suspended_at")?,
-        refused_since: row.optional_unsigned("suspended_at")?,
+        rejected_since: row.optional_unsigned("suspended_at")?,
         source: source(row)?,
-        people_profile: row.optional_text("people_profile")?,
+        end_user_profile: row.optional_text("people_profile")?,
         model_quotas: record.model_quotas.clone(),
         caller: Arc::new(record.caller(None)),
     })
@@ -155,7 +155,7 @@ pub(super) fn optional_priority(row: &Row, column: &str) -> Result<Option<Priori
 
 fn source(row: &Row) -> Result<Option<Source>, StoreError> {
     let Some(origin) = row.optional_text("origin")? else { return Ok(None) };
-    Ok(Some(Source { origin, said: row.optional_text("origin_said")?.unwrap_or_default() }))
+    Ok(Some(Source { origin, imported_json: row.optional_text("origin_said")?.unwrap_or_default() }))
 }
 
 fn record(row: &Row) -> Result<Record, StoreError> {
@@ -176,7 +176,7 @@ fn record(row: &Row) -> Result<Record, StoreError> {
         models: strings(row, "models")?,
         expires_at: row.optional_unsigned("expires_at")?,
         model_quotas: model_quotas(row, "")?,
-        people: end_user_settings(row)?,
+        end_users: end_user_settings(row)?,
         allowed_ips: Vec::new(),
     })
 }
@@ -185,7 +185,10 @@ fn end_user_settings(row: &Row) -> Result<Option<EndUserSettings>, StoreError> {
     let Some(by) = row.optional_text("people_by")? else { return Ok(None) };
     let limits =
         row.optional_text("people_limits")?.map_or(Some(Limits::default()), |text| profiles::parse_limits(&text));
-    Ok(Some(EndUserSettings { by, limits: limits.ok_or_else(|| StoreError::Corrupt("people_profile".to_owned()))? }))
+    Ok(Some(EndUserSettings {
+        source: by,
+        limits: limits.ok_or_else(|| StoreError::Corrupt("people_profile".to_owned()))?,
+    }))
 }
 
 pub(super) fn model_quotas(row: &Row, prefix: &str) -> Result<Vec<ModelQuotas>, StoreError> {
@@ -237,7 +240,7 @@ pub(super) fn members(row: &Row) -> Result<MemberKeys, StoreError> {
         profile: row.optional_text("member_profile")?.unwrap_or_default(),
         models: member_models(row)?,
         priority: optional_priority(row, "member_priority")?,
-        most: row.optional_unsigned("member_keys")?.unwrap_or(0),
+        max_keys: row.optional_unsigned("member_keys")?.unwrap_or(0),
     })
 }
 

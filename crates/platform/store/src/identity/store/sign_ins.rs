@@ -29,7 +29,7 @@ const EARLIER_SECRETS_MAX: u64 = 998;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
     /// The user, with all permissions of their role.
-    Person,
+    User,
     /// A program of the user, which can only call models.
     Program,
 }
@@ -57,7 +57,7 @@ impl Store {
             outbox::raise_version(&mut tx, Scope { kind: ScopeKind::User, id: user }).await?;
         }
         tx.run(sql("UPDATE users SET signed_in_until = $2 WHERE id = $1").bind(user).bind(counts_until)).await?;
-        let secret = new_secret(&mut tx, user, Holder::Person, claims.priority(), ends_at, &actor).await?;
+        let secret = new_secret(&mut tx, user, Holder::User, claims.priority(), ends_at, &actor).await?;
         commit(tx).await?;
         Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user)).await?, secret))
     }
@@ -162,12 +162,12 @@ async fn new_secret(
     let row = row.ok_or(SignInRejection::Suspended)?;
     let has_role = rows::optional_role(&row, "role")?.is_some_and(|role| role != Role::GatewayUser);
     let scopes = scopes(|group| match group {
-        RouteGroup::Admin => holder == Holder::Person && has_role,
-        RouteGroup::Own => holder == Holder::Person,
+        RouteGroup::Admin => holder == Holder::User && has_role,
+        RouteGroup::SelfService => holder == Holder::User,
         RouteGroup::Chat | RouteGroup::Embeddings | RouteGroup::Images | RouteGroup::Audio | RouteGroup::Models => true,
     })?;
     let (origin, label) =
-        if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
+        if holder == Holder::User { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
     let secret = Secret::generate().map_err(StoreError::Random)?;
     let members = member_settings(tx, Some(user), None).await?;
     let delegation = sign_in_delegation(Delegation::default(), priority);

@@ -179,8 +179,12 @@ async fn a_rotated_key_has_two_secrets(store: &Store) {
     assert_eq!(hashes, [third.hash(), second.hash(), first.hash()]);
     assert!(store.find(&first.hash()).await.unwrap().is_none() && store.find(&second.hash()).await.unwrap().is_none());
     // An immediate revocation is due for the ledger now, but a later revocation is not due yet.
-    let ended =
-        store.outbox().await.unwrap().into_iter().filter(|row| row.what == outbox::LedgerChange::Ended(first.hash()));
+    let ended = store
+        .outbox()
+        .await
+        .unwrap()
+        .into_iter()
+        .filter(|row| row.change == outbox::LedgerChange::SecretRevoked(first.hash()));
     assert_eq!(ended.count(), 1);
 }
 
@@ -281,7 +285,7 @@ async fn lists_come_in_the_order_of_making(store: &Store) {
     let rest = store.list(false, &ListPage::starting_after(Some(all[2].caller.key_id))).await.unwrap();
     assert_eq!(rest.len(), 3);
     for (part, expected) in [("OF b", 1), ("e", 5), ("%", 0), ("_", 0), ("!", 0)] {
-        let found = store.list(true, &ListPage { part: part.into(), ..ListPage::default() }).await.unwrap();
+        let found = store.list(true, &ListPage { name_contains: part.into(), ..ListPage::default() }).await.unwrap();
         assert_eq!(
             found.len(),
             expected,

@@ -17,14 +17,14 @@ const KINDS: [ScopeKind; 4] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team,
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
 pub struct ReachedLimit {
     /// The owner of the limit.
-    pub of: ReachedLimitOwner,
+    pub owner: ReachedLimitOwner,
     dimension: u8,
     /// The maximum allowed concurrently, per `per_us`, or per quota window. It is 0 if the value was unknown.
-    pub most: u64,
+    pub max: u64,
     /// The period of a rate limit, or 0 for other limits.
     pub per_us: u64,
     /// Whether the limit was set by a provider instead of an operator.
-    pub is_providers: bool,
+    pub is_provider_limit: bool,
 }
 
 /// The owner of a limit.
@@ -53,15 +53,15 @@ pub fn dimension_from_number(number: u8) -> Dimension {
 impl ReachedLimit {
     /// Creates a limit with a known owner and dimension but an unknown value.
     pub fn unknown(owner: ReachedLimitOwner, dimension: Dimension) -> Self {
-        Self { of: owner, dimension: dimension_number(dimension), most: 0, per_us: 0, is_providers: false }
+        Self { owner, dimension: dimension_number(dimension), max: 0, per_us: 0, is_provider_limit: false }
     }
 
     /// Captures a limit of a key, user, team or session.
     pub fn for_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
         let reached = Self::unknown(limits.scope.into(), dimension);
         match dimension {
-            Dimension::Quota(kind) => Self { most: limits.quotas.get(kind).map_or(0, |limit| limit.most), ..reached },
-            Dimension::Concurrent => Self { most: limits.concurrent.unwrap_or(0), ..reached },
+            Dimension::Quota(kind) => Self { max: limits.quotas.get(kind).map_or(0, |limit| limit.most), ..reached },
+            Dimension::Concurrent => Self { max: limits.concurrent.unwrap_or(0), ..reached },
             _ => reached.with_rate(limits.rates()[usize::from(dimension_number(dimension))]),
         }
     }
@@ -82,7 +82,7 @@ impl ReachedLimit {
         let dimension = dimension.unwrap_or_else(tightest);
         let reached = Self::unknown(ReachedLimitOwner::Pool(pool.name.clone()), dimension);
         if dimension == Dimension::Concurrent {
-            return Some(Self { most: pool.limits.concurrent?, ..reached });
+            return Some(Self { max: pool.limits.concurrent?, ..reached });
         }
         let index = usize::from(reached.dimension);
         let configured = *pool.limits.rates().get(index)?;
@@ -92,12 +92,12 @@ impl ReachedLimit {
                 < u128::from(other.rate.units) * u128::from(one.rate.per_us)
         };
         let providers = providers.filter(|limit| configured.is_none_or(|configured| is_less(*limit, configured)));
-        Some(Self { is_providers: providers.is_some(), ..reached.with_rate(Some(providers.or(configured)?)) })
+        Some(Self { is_provider_limit: providers.is_some(), ..reached.with_rate(Some(providers.or(configured)?)) })
     }
 
     fn with_rate(self, limit: Option<BucketLimit>) -> Self {
         let (max, per_us) = limit.map_or((0, 0), |limit| (limit.rate.units, limit.rate.per_us));
-        Self { most: max, per_us, ..self }
+        Self { max, per_us, ..self }
     }
 
     /// Returns the dimension that the limit applies to.
@@ -107,14 +107,14 @@ impl ReachedLimit {
 
     /// Returns the tenant that owns the limit, or `None` for a pool's limit.
     pub fn scope(&self) -> Option<Scope> {
-        match self.of {
+        match self.owner {
             ReachedLimitOwner::Pool(_) => None,
             ReachedLimitOwner::Tenant(kind, id) => Some(Scope { kind: *KINDS.get(usize::from(kind))?, id }),
         }
     }
 
     pub(super) fn pool_mut(&mut self) -> Option<&mut Arc<str>> {
-        match &mut self.of {
+        match &mut self.owner {
             ReachedLimitOwner::Pool(label) => Some(label),
             ReachedLimitOwner::Tenant(..) => None,
         }

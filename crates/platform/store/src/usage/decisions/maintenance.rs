@@ -11,10 +11,10 @@ use std::time::Duration;
 const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
 /// The maximum number of pages that one statement deletes, which keeps lock times short.
-const REMOVED_MAX: u64 = 200;
+const DELETE_BATCH_SIZE: u64 = 200;
 
 /// The idle time after which a slot is unlikely to receive more pages.
-const QUIET_US: u64 = 2 * SLOT_US;
+const IDLE_US: u64 = 2 * SLOT_US;
 /// The average number of entries per page above which merging gains little.
 const MERGE_THRESHOLD: usize = 256;
 
@@ -62,8 +62,8 @@ pub(super) async fn remove(database: &Database, retention: DecisionRetention, wa
     }
     let delete = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
                     (SELECT slot, node, id FROM decision_pages WHERE slot < $1 LIMIT $2)");
-    let delete = delete.bind(first).bind(REMOVED_MAX);
-    while database.run(delete.clone()).await? == REMOVED_MAX {}
+    let delete = delete.bind(first).bind(DELETE_BATCH_SIZE);
+    while database.run(delete.clone()).await? == DELETE_BATCH_SIZE {}
     Ok(())
 }
 
@@ -90,7 +90,7 @@ impl UnmergedSlots {
     /// Merges the pages of the slots that have become idle. After a failure the pages stay unmerged, which only uses
     /// more space.
     pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
-        let idle: Vec<_> = self.0.extract_if(.., |_, unmerged| boot_us >= unmerged.boot_us + QUIET_US).collect();
+        let idle: Vec<_> = self.0.extract_if(.., |_, unmerged| boot_us >= unmerged.boot_us + IDLE_US).collect();
         for (slot, UnmergedSlot { pages, entries, .. }) in idle {
             if pages > 1
                 && entries < pages * MERGE_THRESHOLD

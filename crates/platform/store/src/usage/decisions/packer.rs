@@ -22,21 +22,21 @@ const KEY_BYTES: usize = 17;
 #[derive(Debug, Default)]
 pub(in crate::usage) struct Packer {
     heads: Vec<(Arc<[u8]>, Head)>,
-    places: HashMap<Arc<[u8]>, usize>,
+    head_indexes: HashMap<Arc<[u8]>, usize>,
     /// The index of the most recent head of each key.
     latest: HashMap<[u8; KEY_BYTES], usize>,
-    gathered: Vec<BufferedDecision>,
+    buffered: Vec<BufferedDecision>,
 }
 
 #[derive(Debug)]
 struct BufferedDecision {
     head: usize,
     request: [u8; 16],
-    call: u8,
+    attempt: u8,
     at_us: u64,
     /// The encoded decision. `details_offset` is the offset of its details.
     bytes: Vec<u8>,
-    facts_at: usize,
+    details_offset: usize,
 }
 
 /// An encoded page, with its slot and its number of decisions.
@@ -76,7 +76,7 @@ impl Packer {
         });
         match read {
             Some((head, (request, call, at_us), details_offset)) => {
-                self.gathered.push(BufferedDecision { head, request, call, at_us, bytes, facts_at: details_offset });
+                self.buffered.push(BufferedDecision { head, request, attempt: call, at_us, bytes, details_offset });
             }
             // An unreadable decision must not block the usage records.
             None => tracing::error!("skipped an unreadable decision record in the usage journal"),
@@ -85,12 +85,12 @@ impl Packer {
 
     /// Returns the number of collected decisions.
     pub(in crate::usage) fn count(&self) -> usize {
-        self.gathered.len()
+        self.buffered.len()
     }
 
     /// Removes the collected decisions.
     pub(in crate::usage) fn clear(&mut self) {
-        self.gathered.clear();
+        self.buffered.clear();
         if self.heads.len() > HEADS_MAX {
             *self = Self::default();
         }
@@ -99,7 +99,7 @@ impl Packer {
     /// Packs the collected decisions into pages, ordered by slot.
     pub(super) fn pages(&self) -> Vec<PackedPage> {
         let mut by_slot: BTreeMap<u64, Vec<&BufferedDecision>> = BTreeMap::new();
-        self.gathered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
+        self.buffered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
         let chunks = by_slot.iter().flat_map(|(slot, all)| all.chunks(PAGE_MAX).map(|chunk| (*slot, chunk)));
         chunks.map(|(slot, chunk)| PackedPage { slot, entries: chunk.len(), bytes: self.page(chunk) }).collect()
     }
@@ -109,14 +109,14 @@ impl Packer {
     fn head(&mut self, bytes: &[u8]) -> Option<usize> {
         let is_match = |index: &usize| bytes.starts_with(&self.heads[*index].0);
         let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;
-        let before = self.gathered.last().map(|last| last.head).filter(is_match);
+        let before = self.buffered.last().map(|last| last.head).filter(is_match);
         if let Some(index) = before.or_else(|| self.latest.get(key).copied().filter(is_match)) {
             return Some(index);
         }
         let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, BINCODE_CONFIG).ok()?;
         let written = Arc::<[u8]>::from(&bytes[..length]);
-        let has_key = head.who.key.is_some();
-        let index = intern(&mut self.places, &mut self.heads, written.clone(), || (written, head));
+        let has_key = head.caller.key.is_some();
+        let index = intern(&mut self.head_indexes, &mut self.heads, written.clone(), || (written, head));
         if has_key {
             self.latest.insert(*key, index);
         }
@@ -124,7 +124,7 @@ impl Packer {
     }
 
     fn page(&self, decisions: &[&BufferedDecision]) -> Vec<u8> {
-        let mut page = Page { processes: Vec::new(), terms: Vec::new(), records: Vec::new() };
+        let mut page = Page { processes: Vec::new(), params: Vec::new(), records: Vec::new() };
         let mut records = vec![None; self.heads.len()];
         let mut terms = HashMap::new();
         let mut processes = HashMap::new();
@@ -133,10 +133,10 @@ impl Packer {
             let id = &decision.request;
             let index = *records[decision.head].get_or_insert_with(|| {
                 page.records.push(Record {
-                    who: head.who,
-                    terms: intern(&mut terms, &mut page.terms, &head.terms, || head.terms.clone()),
+                    caller: head.caller,
+                    params_index: intern(&mut terms, &mut page.params, &head.params, || head.params.clone()),
                     limit: head.limit.clone(),
-                    refusal: head.refusal.clone(),
+                    rejection: head.rejection.clone(),
                     requests: Vec::new(),
                 });
                 page.records.len() - 1
@@ -149,9 +149,9 @@ impl Packer {
                     false => intern(&mut processes, &mut page.processes, process, || process),
                 },
                 counter: u32::from_be_bytes(std::array::from_fn(|at| id[12 + at])),
-                call: decision.call,
+                attempt: decision.attempt,
                 after_us: decision.at_us.wrapping_sub(arrival_ms(id) * 1_000).cast_signed(),
-                facts: RawBytes(&decision.bytes[decision.facts_at..]),
+                details: RawBytes(&decision.bytes[decision.details_offset..]),
             });
         }
         let mut bytes = Vec::with_capacity(64 * decisions.len());

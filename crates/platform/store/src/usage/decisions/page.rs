@@ -42,7 +42,7 @@ pub struct Entry {
     /// The ID of the request.
     pub request: [u8; 16],
     /// The number of the attempt.
-    pub call: u8,
+    pub attempt: u8,
     /// The index of the entry's head in the slot.
     pub head: usize,
     /// The node that made the decision.
@@ -50,7 +50,7 @@ pub struct Entry {
     /// The wall-clock time at which capacity was requested.
     pub at_us: u64,
     /// The details that are specific to this entry.
-    pub facts: DecisionDetails,
+    pub details: DecisionDetails,
 }
 
 /// A page of decisions. `F` is [`DecisionDetails`] or a type with the same encoding.
@@ -58,17 +58,17 @@ pub struct Entry {
 pub(super) struct Page<F> {
     /// The distinct process components of the request IDs.
     pub(super) processes: Vec<[u8; 6]>,
-    pub(super) terms: Vec<DecisionParams>,
+    pub(super) params: Vec<DecisionParams>,
     pub(super) records: Vec<Record<F>>,
 }
 
 /// A group of decisions with the same head.
 #[derive(Encode, Decode)]
 pub(super) struct Record<F> {
-    pub(super) who: CallerIds,
-    pub(super) terms: usize,
+    pub(super) caller: CallerIds,
+    pub(super) params_index: usize,
     pub(super) limit: Option<Box<ReachedLimit>>,
-    pub(super) refusal: Option<Box<RecordedError>>,
+    pub(super) rejection: Option<Box<RecordedError>>,
     pub(super) requests: Vec<Request<F>>,
 }
 
@@ -78,9 +78,9 @@ pub(super) struct Request<F> {
     pub(super) ms_in_slot: u64,
     pub(super) process: usize,
     pub(super) counter: u32,
-    pub(super) call: u8,
+    pub(super) attempt: u8,
     pub(super) after_us: i64,
-    pub(super) facts: F,
+    pub(super) details: F,
 }
 
 /// Returns the slot in which a request arrived, derived from the request ID.
@@ -101,25 +101,25 @@ impl Slot {
         for (node, bytes) in pages {
             let page: Page<DecisionDetails> =
                 bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, BINCODE_CONFIG).ok()?.0;
-            for Record { who, terms, limit, refusal, requests } in page.records {
+            for Record { caller: who, params_index: terms, limit, rejection: refusal, requests } in page.records {
                 let next = heads.len();
-                let head = Head { who, terms: page.terms.get(terms)?.clone(), limit, refusal };
+                let head = Head { caller: who, params: page.params.get(terms)?.clone(), limit, rejection: refusal };
                 let head = *heads.entry(head).or_insert(next);
-                for Request { ms_in_slot, process, counter, call, after_us, facts } in requests {
+                for Request { ms_in_slot, process, counter, attempt: call, after_us, details: facts } in requests {
                     let ms = number * SLOT_MS + ms_in_slot % SLOT_MS;
                     let mut request = [0; 16];
                     request[..6].copy_from_slice(&ms.to_be_bytes()[2..]);
                     request[6..12].copy_from_slice(page.processes.get(process)?);
                     request[12..].copy_from_slice(&counter.to_be_bytes());
                     let at_us = (ms * 1_000).wrapping_add_signed(after_us);
-                    slot.entries.push(Entry { request, call, head, node, at_us, facts });
+                    slot.entries.push(Entry { request, attempt: call, head, node, at_us, details: facts });
                 }
             }
         }
         slot.heads.resize_with(heads.len(), Head::default);
         heads.into_iter().for_each(|(head, index)| slot.heads[index] = head);
-        slot.entries.sort_by_cached_key(|entry| (u128::from_be_bytes(entry.request), entry.call));
-        slot.entries.dedup_by_key(|entry| (entry.request, entry.call));
+        slot.entries.sort_by_cached_key(|entry| (u128::from_be_bytes(entry.request), entry.attempt));
+        slot.entries.dedup_by_key(|entry| (entry.request, entry.attempt));
         Some(slot)
     }
 
@@ -140,7 +140,7 @@ impl Slot {
 
     /// Returns the number of requests in this slot that have the same head as `entry`.
     pub fn count_similar(&self, entry: &Entry) -> u64 {
-        self.entries.iter().filter(|other| other.head == entry.head).map(|other| other.facts.count()).sum()
+        self.entries.iter().filter(|other| other.head == entry.head).map(|other| other.details.count()).sum()
     }
 }
 
@@ -152,6 +152,6 @@ impl Entry {
 
     /// Returns the time at which the decision was made.
     pub fn decided_us(&self) -> u64 {
-        self.at_us.saturating_add(self.facts.wait.us)
+        self.at_us.saturating_add(self.details.wait.us)
     }
 }

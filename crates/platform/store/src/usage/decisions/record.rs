@@ -22,25 +22,25 @@ pub struct Decision {
     /// The ID of the request, which starts with its arrival time.
     pub request: [u8; 16],
     /// The number of the attempt, or [`FINAL_ATTEMPT`].
-    pub call: u8,
+    pub attempt: u8,
     /// The time at which capacity was requested, or at which the request was rejected before that, in microseconds
     /// since the Unix epoch.
     pub at_us: u64,
     /// The details that are specific to this decision.
-    pub facts: DecisionDetails,
+    pub details: DecisionDetails,
 }
 
 /// The fields that equal decisions share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Head {
     /// The caller.
-    pub who: CallerIds,
+    pub caller: CallerIds,
     /// The parameters of the request.
-    pub terms: DecisionParams,
+    pub params: DecisionParams,
     /// The limit that rejected or delayed the request.
     pub limit: Option<Box<ReachedLimit>>,
     /// The error that the client received.
-    pub refusal: Option<Box<RecordedError>>,
+    pub rejection: Option<Box<RecordedError>>,
 }
 
 /// The IDs of a request's caller. All are `None` if the API key was invalid.
@@ -81,7 +81,7 @@ pub struct RecordedError {
     /// The machine-readable error code.
     pub reason: Arc<str>,
     /// The error message, without request-specific values and without any content from the request body.
-    pub sentence: Arc<str>,
+    pub message: Arc<str>,
 }
 
 /// The details that differ between decisions with the same head.
@@ -105,9 +105,9 @@ pub struct RequestSize {
     /// The cost if the response is as long as the rate limits reserve for.
     pub expected_nano_usd: u64,
     /// The tokens that a quota must have left for the shortest response that justifies an upstream request.
-    pub least_tokens: u64,
+    pub min_tokens: u64,
     /// The amount that a budget must have left for the shortest response that justifies an upstream request.
-    pub least_nano_usd: u64,
+    pub min_nano_usd: u64,
 }
 
 /// The stored form of a [`Spend`].
@@ -127,7 +127,7 @@ pub struct Amounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Wait {
     /// The cause of the wait.
-    pub for_what: WaitCause,
+    pub cause: WaitCause,
     /// The duration of the wait, in microseconds.
     pub us: u64,
     /// The one-based queue position on arrival, or 0 if the request was not queued or never received its position.
@@ -139,7 +139,7 @@ pub struct Wait {
 pub enum WaitCause {
     /// The request did not wait, because its node decided locally.
     #[default]
-    No,
+    NoWait,
     /// The request waited for one round at the leader.
     Leader,
     /// The request waited for capacity.
@@ -151,13 +151,13 @@ pub enum WaitCause {
 pub enum AttemptEnd {
     /// The client disconnected before any target was called.
     #[default]
-    Left,
+    ClientDisconnected,
     /// The connection to the target failed, and nothing was charged.
-    Unreached,
+    ConnectFailed,
     /// The request was sent to the target.
-    Called(CallDetails),
+    Sent(CallDetails),
     /// The gateway rejected the request.
-    Refused(RejectionDetails),
+    Rejected(RejectionDetails),
 }
 
 /// The result of an attempt that was sent to a target.
@@ -166,7 +166,7 @@ pub struct CallDetails {
     /// The provider's HTTP status, or 0 if none was received.
     pub http_status: u16,
     /// Whether the response was interrupted.
-    pub is_cut: bool,
+    pub is_interrupted: bool,
     /// The number of input tokens that the provider reported.
     pub prompt_tokens: u64,
     /// The number of output tokens.
@@ -174,7 +174,7 @@ pub struct CallDetails {
     /// The amounts charged against the limits.
     pub charged: Amounts,
     /// The time for which the attempt held its capacity.
-    pub took_us: u64,
+    pub duration_us: u64,
     /// The quotas that the attempt counts against; see [`ledger::model::Counted::bit`].
     pub quotas: u64,
 }
@@ -187,24 +187,24 @@ pub struct RejectionDetails {
     /// The used amount of the quota that rejected the request.
     pub used: u64,
     /// The amount of that quota reserved by requests in flight.
-    pub held: u64,
+    pub reserved: u64,
     /// The number of identical rejections that followed in a flood and were only counted.
-    pub more: u64,
+    pub repeats: u64,
     /// The period within which the additional rejections occurred.
-    pub more_within_us: u64,
+    pub repeats_within_us: u64,
 }
 
 impl Decision {
     /// Returns the ID of the attempt.
     pub fn call_id(&self) -> CallId {
-        CallId { request: RequestId(self.request), call: self.call }
+        CallId { request: RequestId(self.request), attempt: self.attempt }
     }
 
     /// Truncates names and messages that exceed the stored length, because clients control some of them.
     pub fn truncate_texts(&mut self) {
-        let Head { terms, limit, refusal: rejection, .. } = &mut self.head;
+        let Head { params: terms, limit, rejection, .. } = &mut self.head;
         let names = [&mut terms.model, &mut terms.pool, &mut terms.target].into_iter().flatten();
-        let message = rejection.iter_mut().map(|rejection| &mut rejection.sentence);
+        let message = rejection.iter_mut().map(|rejection| &mut rejection.message);
         for text in names.chain(message).chain(limit.iter_mut().filter_map(|limit| limit.pool_mut())) {
             if text.len() > TEXT_MAX {
                 *text = text[..text.floor_char_boundary(TEXT_MAX)].into();
@@ -232,14 +232,14 @@ impl DecisionDetails {
     /// Returns the number of requests that this decision represents.
     pub fn count(&self) -> u64 {
         match self.end {
-            AttemptEnd::Refused(rejection) => rejection.more.saturating_add(1),
+            AttemptEnd::Rejected(rejection) => rejection.repeats.saturating_add(1),
             _ => 1,
         }
     }
 
     /// Returns the time spent waiting for capacity. A round at the leader does not count.
     pub fn queued_us(&self) -> u64 {
-        if self.wait.for_what == WaitCause::Capacity { self.wait.us } else { 0 }
+        if self.wait.cause == WaitCause::Capacity { self.wait.us } else { 0 }
     }
 }
 

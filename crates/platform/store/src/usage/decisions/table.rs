@@ -89,9 +89,9 @@ pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result
     let decisions = entries.into_iter().map(|entry| Decision {
         head: slot.heads[entry.head].clone(),
         request: entry.request,
-        call: entry.call,
+        attempt: entry.attempt,
         at_us: entry.at_us,
-        facts: entry.facts,
+        details: entry.details,
     });
     add_decisions(&mut tx, node, &Packer::from_decisions(decisions)).await?;
     tx.commit().await

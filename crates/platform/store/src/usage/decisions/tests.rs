@@ -22,31 +22,31 @@ fn id(ms: u64, counter: u32) -> [u8; 16] {
 pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
     let head = Head {
-        who: CallerIds { key: Some([key; 16]), user: None, team: Some(team.id) },
-        terms: DecisionParams {
+        caller: CallerIds { key: Some([key; 16]), user: None, team: Some(team.id) },
+        params: DecisionParams {
             model: Some("größer".into()),
             pool: Some("g*".into()),
             priority: 5,
             ..DecisionParams::default()
         },
         limit: Some(Box::new(ReachedLimit::unknown(team.into(), QuotaWindow::Day.budget().dimension()))),
-        refusal: Some(Box::new(RecordedError { status: 429, reason: "quota".into(), sentence: "too little".into() })),
+        rejection: Some(Box::new(RecordedError { status: 429, reason: "quota".into(), message: "too little".into() })),
     };
     let size = RequestSize { prompt_tokens: 1_000 + ms, ..RequestSize::default() };
     let facts = DecisionDetails {
         size: Some(size),
         wait: Wait::default(),
-        end: AttemptEnd::Refused(RejectionDetails::default()),
+        end: AttemptEnd::Rejected(RejectionDetails::default()),
     };
     let request = id(NOON_MS + ms, u32::try_from(ms % DAY_MS).unwrap());
-    Decision { head, request, call: FINAL_ATTEMPT, at_us: (NOON_MS + ms) * 1_000 + 250, facts }
+    Decision { head, request, attempt: FINAL_ATTEMPT, at_us: (NOON_MS + ms) * 1_000 + 250, details: facts }
 }
 
 fn served(key: u8, ms: u64) -> Decision {
     let mut decision = refused(key, ms);
-    (decision.head.limit, decision.head.refusal, decision.call) = (None, None, 0);
-    decision.facts.end =
-        AttemptEnd::Called(CallDetails { http_status: 200, took_us: 1_234_567, ..CallDetails::default() });
+    (decision.head.limit, decision.head.rejection, decision.attempt) = (None, None, 0);
+    decision.details.end =
+        AttemptEnd::Sent(CallDetails { http_status: 200, duration_us: 1_234_567, ..CallDetails::default() });
     decision
 }
 
@@ -58,9 +58,9 @@ fn as_decisions(slot: &Slot) -> Vec<Decision> {
     let decision = |(head, entry): (&Head, &Entry)| Decision {
         head: head.clone(),
         request: entry.request,
-        call: entry.call,
+        attempt: entry.attempt,
         at_us: entry.at_us,
-        facts: entry.facts,
+        details: entry.details,
     };
     slot.decisions().map(decision).collect()
 }
@@ -135,7 +135,7 @@ async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
         let folder = dir.path().join(place.to_string());
         let open = || Journal::open(&folder, &JournalOptions::default()).unwrap();
         let mut long = served(1, 0);
-        long.head.terms.model = Some("€".repeat(10_000).into());
+        long.head.params.model = Some("€".repeat(10_000).into());
         let journal = open();
         let mut call = journal.record_intent(intent(1)).unwrap();
         call.set_decision(Box::new(long));
@@ -150,7 +150,7 @@ async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
         let number = NOON_MS * 1_000 / SLOT_US;
         let before = slots(&database, number..number + 1).await.unwrap();
         assert_eq!((before[0].entries.len(), pages(&database).await), (6, 6));
-        assert_eq!(before[0].heads[before[0].entries[0].head].terms.model.as_deref(), Some(&*"€".repeat(133)));
+        assert_eq!(before[0].heads[before[0].entries[0].head].params.model.as_deref(), Some(&*"€".repeat(133)));
         let mut loose = UnmergedSlots::default();
         loose.record([(number, (6, 6))].into(), 0);
         loose.merge(&database, 0, 1_000_000).await;

@@ -7,17 +7,17 @@ use super::*;
 fn an_intent_without_a_completion_is_open_after_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
-    assert_eq!(journal.recover().last_life, PreviousRun::Unknown);
+    assert_eq!(journal.recover().previous_run, PreviousRun::Unknown);
     let one = journal.record_intent(intent(1)).unwrap();
     let two = journal.record_intent(intent(2)).unwrap();
     one.settle(&settled(10)).unwrap();
     killed(journal, vec![two]);
     let again = open(dir.path());
     assert_eq!(left(&again), [intent(2)]);
-    assert_eq!(again.recover().last_life, PreviousRun::SameBoot);
+    assert_eq!(again.recover().previous_run, PreviousRun::SameBoot);
     drop(again);
     let rebooted = Journal::open(dir.path(), &options("another boot")).unwrap();
-    assert_eq!(rebooted.recover().last_life, PreviousRun::OtherBoot);
+    assert_eq!(rebooted.recover().previous_run, PreviousRun::OtherBoot);
     assert!(!rebooted.recover().open[0].same_boot);
 }
 

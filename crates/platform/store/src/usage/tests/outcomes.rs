@@ -20,7 +20,7 @@ fn media_calls(first: u8) -> Vec<(Intent, SettledAttempt)> {
     ];
     // Repeated attempts make SQLite take the path on which the node sends its own totals.
     let call = |(number, (model, billed)): (u8, &(&str, &str))| {
-        let settled = SettledAttempt { billed: Some(BillingDetails::parse(billed).unwrap()), ..settled(5) };
+        let settled = SettledAttempt { billing_details: Some(BillingDetails::parse(billed).unwrap()), ..settled(5) };
         (Intent { model: (*model).into(), ..intent(number) }, settled)
     };
     (first..).zip(billed.iter().cycle().take(12)).map(call).collect()
@@ -57,7 +57,7 @@ async fn records_from_before_and_after_the_upgrade_have_their_outcomes_and_quant
                 ("ranker", [0, 0, 0, 0, 4], 4),
                 ("chat", [0; 5], 0),
             ] {
-                let row = rows.iter().find(|row| row.of[3] == model).unwrap();
+                let row = rows.iter().find(|row| row.group[3] == model).unwrap();
                 assert_eq!(row.quantities, Quantities { amounts, measured }, "{url} {model}");
             }
         }
@@ -106,7 +106,7 @@ async fn unsent_requests_count_once_in_every_report_and_never_in_a_closed_month(
             assert_eq!(totals(by, within_a_quarter).await, [0, 400, 0], "{url} {by:?}");
         }
         assert!(last_used(&database, &[[1; 16]]).await.unwrap().is_empty(), "a rejected request is not a use");
-        retention::remove_sums(&database, at).await.unwrap();
+        retention::remove_totals(&database, at).await.unwrap();
         assert_eq!(totals(GroupBy::Key, december).await, [0, 400, 0], "{url}");
     }
 }

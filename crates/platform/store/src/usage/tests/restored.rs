@@ -78,7 +78,7 @@ async fn a_running_shipper_detects_a_database_rollback() {
         database.run(crate::db::sql::sql(statement)).await.unwrap();
     }
     used(&journal, 10..11);
-    assert!(matches!(shipper.ship().await, Err(ShipError::WentBack)));
+    assert!(matches!(shipper.ship().await, Err(ShipError::PositionChanged)));
     assert_eq!(shipper.ship().await.unwrap(), 11);
     assert_eq!(ids(&database).await.len(), 11);
 }

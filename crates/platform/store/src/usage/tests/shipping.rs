@@ -23,8 +23,8 @@ async fn an_attempt_becomes_one_row_with_all_its_details() {
     let end = SettledAttempt {
         streamed: true,
         incomplete: Some(IncompleteReason::Estimated),
-        findings: Some("card=monitor:1 email=redact:2".into()),
-        id_at_provider: Some("theirs".into()),
+        guardrail_matches: Some("card=monitor:1 email=redact:2".into()),
+        provider_request_id: Some("theirs".into()),
         ..settled(u64::MAX)
     };
     journal.record_intent(of.clone()).unwrap().settle(&end).unwrap();
@@ -174,7 +174,7 @@ async fn a_lost_attempt_is_one_row_at_its_reserved_amount_across_repeated_crashe
         let open = left(&journal);
         assert_eq!(open.len(), 3 - life);
         journal.write_off(&open[0]).unwrap();
-        journal.write_off_rest(Incarnation(4), "pool", 77).unwrap();
+        journal.write_off_remainder(Incarnation(4), "pool", 77).unwrap();
         killed(journal, Vec::new());
     }
     let journal = open(&path);

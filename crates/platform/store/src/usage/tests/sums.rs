@@ -150,7 +150,7 @@ async fn folded(
 ) -> BTreeMap<String, UsageSum> {
     let mut sums: BTreeMap<String, UsageSum> = BTreeMap::new();
     for row in usage_report(database, by, only, period, calendar).await.unwrap() {
-        let of = row.of[place].clone();
+        let of = row.group[place].clone();
         sums.entry(of.clone()).or_insert_with(|| UsageSum { of, ..UsageSum::default() }).add(&row.sum);
     }
     sums
@@ -403,10 +403,10 @@ async fn totals_outlive_their_rows_until_their_own_retention_ends() {
         assert_eq!(all(eighty + 5).await.unwrap(), 81);
         assert_eq!(retention::remove(&database, 0, now - 30 * DAY_US).await.unwrap(), 2);
         assert_eq!((all(0).await.unwrap(), all(eighty).await.unwrap()), (171, 81));
-        assert!(matches!(all(eighty + 5).await, Err(SummaryError::OnlySum)), "{url}");
+        assert!(matches!(all(eighty + 5).await, Err(SummaryError::RecordsDeleted)), "{url}");
         // This quarter hour never had any records, so none are missing.
         assert_eq!(all(eighty + QUARTER_US + 5).await.unwrap(), 1);
-        retention::remove_sums(&database, eighty + 5).await.unwrap();
+        retention::remove_totals(&database, eighty + 5).await.unwrap();
         assert_eq!(all(0).await.unwrap(), 81);
         assert_eq!(report(&database, GroupBy::Day, Period::default(), &calendar).await.len(), 2);
     }

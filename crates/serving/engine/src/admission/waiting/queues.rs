@@ -29,7 +29,8 @@ impl SharedAdmission {
     pub fn queued_by_priority(&self) -> Vec<u64> {
         let state = self.lock();
         let mut waiting = Vec::new();
-        for (&(_, priority), &depth) in state.depths.iter().filter(|((_, priority), _)| *priority != Priority::BATCH.0)
+        for (&(_, priority), &depth) in
+            state.queue_depths.iter().filter(|((_, priority), _)| *priority != Priority::BATCH.0)
         {
             let index = usize::from(priority);
             if waiting.len() <= index {
@@ -43,7 +44,7 @@ impl SharedAdmission {
     /// Returns the number of requests queued on this node for one pool.
     pub fn queued_for_pool(&self, pool: PoolId) -> u64 {
         let state = self.lock();
-        state.depths.range((pool, 0)..(pool, Priority::BATCH.0)).map(|(_, &depth)| depth as u64).sum()
+        state.queue_depths.range((pool, 0)..(pool, Priority::BATCH.0)).map(|(_, &depth)| depth as u64).sum()
     }
 
     /// Returns this node's queue for each pool, longest first.
@@ -73,12 +74,12 @@ impl SharedAdmission {
         let waiters: Vec<_> = state
             .waiters
             .values()
-            .filter(|one| one.at.1 != Priority::BATCH.0)
-            .map(|one| (one.at.0, one.caller, one.since_us))
+            .filter(|one| one.queue_key.1 != Priority::BATCH.0)
+            .map(|one| (one.queue_key.0, one.caller, one.since_us))
             .collect();
-        let is_waited_for = |id: PoolId| state.depths.range((id, 0)..=(id, u8::MAX)).next().is_some();
+        let is_waited_for = |id: PoolId| state.queue_depths.range((id, 0)..=(id, u8::MAX)).next().is_some();
         // There can be ten thousand pools, so skip the scan when no request is queued.
-        let names = state.names.iter().take_while(|_| !waiters.is_empty()).filter(|(_, id)| is_waited_for(**id));
+        let names = state.pool_ids.iter().take_while(|_| !waiters.is_empty()).filter(|(_, id)| is_waited_for(**id));
         let names: BTreeMap<PoolId, Arc<str>> = names.map(|(name, id)| (*id, name.clone())).collect();
         drop(state);
         let mut groups: BTreeMap<(Arc<str>, T), (u64, u64)> = BTreeMap::new();

@@ -33,7 +33,7 @@ impl SharedAdmission {
             self.send_contact(state);
         }
         if state.holder.is_urgent() {
-            self.paced.notify_one();
+            self.paced_send.notify_one();
         }
     }
 
@@ -45,7 +45,7 @@ impl SharedAdmission {
     /// Sends the urgent messages that had to keep their spacing from the previous one.
     pub(in crate::admission) async fn send_paced(self: Arc<Self>) {
         loop {
-            self.paced.notified().await;
+            self.paced_send.notified().await;
             let now = clock_now();
             let Some(due) = self.urgent_due(now) else { continue };
             tokio::time::sleep(Duration::from_micros(due.0.saturating_sub(now.0))).await;

@@ -71,7 +71,7 @@ pub(super) async fn check(
     source: Source<'_>,
 ) -> Result<Vec<Verdict>, Failure> {
     let request = GuardrailRequest {
-        input_type: if source.is_answer { "response" } else { "request" },
+        input_type: if source.is_response { "response" } else { "request" },
         litellm_call_id: source.request.to_string(),
         litellm_trace_id: None,
         texts,

@@ -15,16 +15,16 @@ const COOLDOWN_US: u64 = 10_000_000;
 pub(super) struct Health {
     state: Mutex<State>,
     /// The time until which texts are sent one at a time, because the service rejected a list.
-    pub(super) takes_one_until_us: AtomicU64,
+    pub(super) single_text_until_us: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     failures: u32,
-    rests_until_us: u64,
-    is_tried: bool,
+    open_until_us: u64,
+    is_trial_running: bool,
     /// Whether the service has rejected the texts of a request since its last verdict.
-    has_refused: bool,
+    has_rejected: bool,
 }
 
 /// A permit to call a service once. Dropping it without an outcome does not affect the service's health.
@@ -39,10 +39,10 @@ impl CallPermit {
     pub(super) fn try_acquire(health: &Arc<Health>, now_us: u64) -> Option<Self> {
         let mut state = health.state.lock();
         let is_trial = state.failures >= FAILURES_MAX;
-        if is_trial && (state.is_tried || now_us < state.rests_until_us) {
+        if is_trial && (state.is_trial_running || now_us < state.open_until_us) {
             return None;
         }
-        state.is_tried = is_trial;
+        state.is_trial_running = is_trial;
         Some(Self { health: health.clone(), is_trial })
     }
 
@@ -51,25 +51,25 @@ impl CallPermit {
     pub(super) fn record_outcome(self, is_ok: bool, now_us: u64) -> bool {
         let mut state = self.health.state.lock();
         if is_ok {
-            state.has_refused = false;
+            state.has_rejected = false;
             return std::mem::take(&mut state.failures) > 0;
         }
         state.failures = state.failures.saturating_add(1);
-        state.rests_until_us = now_us + COOLDOWN_US;
+        state.open_until_us = now_us + COOLDOWN_US;
         state.failures == 1 || state.failures == FAILURES_MAX
     }
 
     /// Records that the service rejected these particular texts, which does not affect its health. Returns `true` for
     /// the first such rejection since the last verdict.
     pub(super) fn record_rejection(self) -> bool {
-        !std::mem::replace(&mut self.health.state.lock().has_refused, true)
+        !std::mem::replace(&mut self.health.state.lock().has_rejected, true)
     }
 }
 
 impl Drop for CallPermit {
     fn drop(&mut self) {
         if self.is_trial {
-            self.health.state.lock().is_tried = false;
+            self.health.state.lock().is_trial_running = false;
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) enum Filter<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Text<'a> {
     pub(crate) text: &'a str,
-    pub(crate) member: &'a str,
+    pub(crate) field: &'a str,
 }
 
 /// The origin of the texts that are screened.
@@ -70,7 +70,7 @@ pub(crate) struct Source<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) request: RequestId,
     /// Whether the texts are model output.
-    pub(crate) is_answer: bool,
+    pub(crate) is_response: bool,
 }
 
 /// A service's verdict on a text. `Debug` does not show the text.
@@ -86,7 +86,7 @@ pub(crate) enum Verdict {
     /// so the first text gets this verdict.
     Blocked,
     /// The request had too much new text to check completely. The inner verdict applies to the part that was checked.
-    InPart(Box<Verdict>),
+    Partial(Box<Verdict>),
 }
 
 /// A match in a text.
@@ -134,7 +134,7 @@ impl fmt::Debug for Verdict {
             Self::Found(found) => f.debug_tuple("Found").field(found).finish(),
             Self::Changed(_) => f.write_str("Changed"),
             Self::Blocked => f.write_str("Blocked"),
-            Self::InPart(part) => f.debug_tuple("InPart").field(part).finish(),
+            Self::Partial(part) => f.debug_tuple("Partial").field(part).finish(),
         }
     }
 }
@@ -169,8 +169,8 @@ impl<'a> Filter<'a> {
     fn hash(self, source: Source<'_>) -> Sha256 {
         let service = self.service();
         let (name, is_response) = match self {
-            Self::Guardrail(_) => ("guardrail", source.is_answer),
-            Self::Bedrock(_) => ("bedrock", source.is_answer),
+            Self::Guardrail(_) => ("guardrail", source.is_response),
+            Self::Bedrock(_) => ("bedrock", source.is_response),
             // These services do not distinguish requests from responses.
             Self::Names(_) => ("names", false),
             Self::PromptShields(_) => ("prompt_shields", false),
@@ -192,7 +192,7 @@ pub struct Services {
     /// The health of each service, keyed by its settings. A rule whose timeout is too short therefore cannot disable
     /// the service for other rules.
     health: Mutex<HashMap<String, Arc<Health>>>,
-    kept: Mutex<VerdictCache>,
+    cache: Mutex<VerdictCache>,
     variables: CloudVariables,
     /// This machine's cloud identities for guardrails without an API key, keyed by scope for Azure and by region for
     /// AWS.
@@ -202,7 +202,7 @@ pub struct Services {
 impl Services {
     /// Creates the client. Like upstream requests, guardrail calls use pooled connections and do not follow redirects.
     pub(crate) fn new(client: Client, variables: CloudVariables) -> Self {
-        Self { client, health: Mutex::default(), kept: Mutex::default(), variables, identities: Mutex::default() }
+        Self { client, health: Mutex::default(), cache: Mutex::default(), variables, identities: Mutex::default() }
     }
 
     /// Returns the model information from `tokligence-names`, or `None` if it does not respond.
@@ -218,12 +218,12 @@ impl Services {
     /// Returns the matches that `tokligence-names` finds in a test text, or `None` if it does not check the whole text
     /// in time.
     pub async fn find_names(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
-        let texts = [Text { text, member: "" }];
+        let texts = [Text { text, field: "" }];
         let call = name_finder::check(ServiceClient::new(&self.client, Filter::Names(service), None), &texts);
         match tokio::time::timeout(Duration::from_millis(service.deadline_ms), call).await.ok()?.ok()?.pop()? {
             Verdict::Clean => Some(Arc::default()),
             Verdict::Found(found) => Some(found),
-            Verdict::Changed(_) | Verdict::Blocked | Verdict::InPart(_) => None,
+            Verdict::Changed(_) | Verdict::Blocked | Verdict::Partial(_) => None,
         }
     }
 
@@ -240,7 +240,7 @@ impl Services {
         source: Source<'_>,
     ) -> Result<Vec<Verdict>, GuardrailUnavailable> {
         let hash = filter.hash(source);
-        let hash = |Text { text, member }: &Text<'_>| {
+        let hash = |Text { text, field: member }: &Text<'_>| {
             let member = if matches!(filter, Filter::Names(_)) { member } else { "" };
             hash.clone()
                 .chain_update(member.len().to_le_bytes())
@@ -251,7 +251,7 @@ impl Services {
         };
         let hashes: Vec<[u8; 32]> = texts.iter().map(hash).collect();
         let mut verdicts = {
-            let mut cache = self.kept.lock();
+            let mut cache = self.cache.lock();
             let now_us = boot_us();
             let known = |(one, hash): (&Text<'_>, _)| {
                 if one.text.is_empty() { Some(Verdict::Clean) } else { cache.get(hash, now_us) }
@@ -264,10 +264,10 @@ impl Services {
             let fresh = self.call(filter, &uncached, source).await?;
             // If several texts were blocked together, the offending text is unknown, so no verdict can be cached.
             let is_known = missing.len() == 1 || !fresh.contains(&Verdict::Blocked);
-            let mut cache = self.kept.lock();
+            let mut cache = self.cache.lock();
             let now_us = boot_us();
             for (&at, verdict) in missing.iter().zip(fresh) {
-                if is_known && !matches!(verdict, Verdict::InPart(_)) {
+                if is_known && !matches!(verdict, Verdict::Partial(_)) {
                     cache.put(hashes[at], verdict.clone(), now_us);
                 }
                 verdicts[at] = Some(verdict);
@@ -295,7 +295,7 @@ impl Services {
                 Filter::Presidio(_) => presidio::check(client, &health, texts).await,
                 Filter::Names(_) => name_finder::check(client, inputs).await,
                 Filter::PromptShields(_) => prompt_shields::check(client, texts).await,
-                Filter::Bedrock(_) => bedrock::check(client, texts, source.is_answer).await,
+                Filter::Bedrock(_) => bedrock::check(client, texts, source.is_response).await,
                 Filter::Moderation(_) => moderation::check(client, texts).await,
             }
         };

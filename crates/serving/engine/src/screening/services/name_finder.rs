@@ -23,7 +23,7 @@ pub struct NamesModel {
 
 pub(super) async fn check(client: ServiceClient<'_>, texts: &[Text<'_>]) -> Result<Vec<Verdict>, Failure> {
     let service = client.service;
-    let (texts, members): (Vec<&str>, Vec<&str>) = texts.iter().map(|one| (one.text, one.member)).unzip();
+    let (texts, members): (Vec<&str>, Vec<&str>) = texts.iter().map(|one| (one.text, one.field)).unzip();
     let request = json!({
         "text": texts, "members": members, "entities": service.entities,
         "score_threshold": f64::from(service.score_percent_min) / 100.0,
@@ -31,7 +31,7 @@ pub(super) async fn check(client: ServiceClient<'_>, texts: &[Text<'_>]) -> Resu
         "beyond": service.beyond.unwrap_or(UnreadablePolicy::Refuse),
     });
     let response: Vec<Vec<PresidioMatch>> = match client.post(presidio::PATH, &request).await {
-        Err(Failure::Status(413)) => return Ok(vec![Verdict::InPart(Box::new(Verdict::Clean)); texts.len()]),
+        Err(Failure::Status(413)) => return Ok(vec![Verdict::Partial(Box::new(Verdict::Clean)); texts.len()]),
         response => response?,
     };
     let verdict = |(at, mut found): (usize, Vec<PresidioMatch>)| {
@@ -39,7 +39,7 @@ pub(super) async fn check(client: ServiceClient<'_>, texts: &[Text<'_>]) -> Resu
         found.retain(|one| one.entity_type != NOT_READ);
         let is_whole = found.len() == all;
         let verdict = presidio::verdict(service, texts.get(at), found)?;
-        Ok(if is_whole { verdict } else { Verdict::InPart(Box::new(verdict)) })
+        Ok(if is_whole { verdict } else { Verdict::Partial(Box::new(verdict)) })
     };
     response.into_iter().enumerate().map(verdict).collect()
 }

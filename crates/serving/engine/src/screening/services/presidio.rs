@@ -41,7 +41,7 @@ pub(super) struct PresidioMatch {
 }
 
 pub(super) async fn check(client: ServiceClient<'_>, health: &Health, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
-    if texts.len() == 1 || boot_us() < health.takes_one_until_us.load(Ordering::Relaxed) {
+    if texts.len() == 1 || boot_us() < health.single_text_until_us.load(Ordering::Relaxed) {
         return check_each(client, texts).await;
     }
     match client.post::<Vec<Vec<PresidioMatch>>>(PATH, &analyze_request(client.service, texts)).await {
@@ -52,7 +52,7 @@ pub(super) async fn check(client: ServiceClient<'_>, health: &Health, texts: &[&
         // This may be an older version, which accepts only one text per request.
         Err(Failure::Status(400 | 500)) => {
             let verdicts = check_each(client, texts).await?;
-            health.takes_one_until_us.store(boot_us() + LIST_RETRY_DELAY_US, Ordering::Relaxed);
+            health.single_text_until_us.store(boot_us() + LIST_RETRY_DELAY_US, Ordering::Relaxed);
             Ok(verdicts)
         }
         Err(failure) => Err(failure),

@@ -96,7 +96,7 @@ impl<'a> ServiceClient<'a> {
             let token = identity.token().await.ok_or_else(none)?;
             let signed =
                 SignableRequest { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
-            token.proof.authorize_post(&signed, &mut headers).ok_or_else(invalid_key)?;
+            token.secret.authorize_post(&signed, &mut headers).ok_or_else(invalid_key)?;
             return Ok(headers);
         }
         let key = gateway_config::Secret::new(&*self.service.key).fetch().await;

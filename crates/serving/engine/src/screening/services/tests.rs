@@ -98,13 +98,13 @@ impl Gateway {
     }
 
     async fn ask(&self, filter: Filter<'_>, texts: &[&str]) -> Result<Vec<Verdict>, GuardrailUnavailable> {
-        let source = Source { caller: &self.caller, request: RequestId([3; 16]), is_answer: false };
+        let source = Source { caller: &self.caller, request: RequestId([3; 16]), is_response: false };
         self.services.check(filter, &alone(texts), source).await
     }
 }
 
 fn alone<'a>(texts: &[&'a str]) -> Vec<Text<'a>> {
-    texts.iter().map(|text| Text { text, member: "" }).collect()
+    texts.iter().map(|text| Text { text, field: "" }).collect()
 }
 
 fn said(value: Value) -> Response {

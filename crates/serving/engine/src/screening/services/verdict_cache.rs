@@ -51,7 +51,7 @@ impl VerdictCache {
 fn size(verdict: &Verdict) -> usize {
     ENTRY_OVERHEAD_BYTES
         + match verdict {
-            Verdict::Clean | Verdict::Blocked | Verdict::InPart(_) => 0,
+            Verdict::Clean | Verdict::Blocked | Verdict::Partial(_) => 0,
             Verdict::Changed(text) => text.len(),
             Verdict::Found(found) => found.iter().map(|it| size_of_val(it) + 16 + it.kind.len()).sum(),
         }

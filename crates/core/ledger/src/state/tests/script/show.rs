@@ -62,8 +62,12 @@ impl Script {
                     let epoch = loss.epoch.0;
                     let node = id.0;
                     let pool = &loss.pool;
-                    writeln!(output, "node {node}: up {up} epoch {epoch} {pool} spent {} out {}", loss.spent, loss.out)
-                        .unwrap();
+                    writeln!(
+                        output,
+                        "node {node}: up {up} epoch {epoch} {pool} spent {} out {}",
+                        loss.spent, loss.outstanding
+                    )
+                    .unwrap();
                 }
             }
         }

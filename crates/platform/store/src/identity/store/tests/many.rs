@@ -27,7 +27,7 @@ pub(super) async fn who_is_suspended_is_refused_until_it_is_resumed(store: &Stor
     store.update_owner(ScopeKind::User, &by, &owner_is(true), &actor()).await.unwrap();
     assert!(ends_at(store, &hash).await.unwrap() <= wall_us());
     let key = store.get(&id).await.unwrap();
-    assert!(key.suspended_at.is_none() && key.refused_since.is_some(), "it is its user's");
+    assert!(key.suspended_at.is_none() && key.rejected_since.is_some(), "it is its user's");
     store.update_owner(ScopeKind::User, &by, &owner_is(false), &actor()).await.unwrap();
     assert_eq!(ends_at(store, &hash).await, None);
 }
@@ -74,11 +74,11 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     }
     assert_eq!((key.limits.concurrency, key.version), (4, 3));
     assert!(key.limits.soft_quotas.has(QuotaWindow::Total.budget()));
-    let scopes: Vec<_> = store.outbox().await.unwrap().into_iter().map(|row| row.what).collect();
+    let scopes: Vec<_> = store.outbox().await.unwrap().into_iter().map(|row| row.change).collect();
     for scope in [Scope { kind: ScopeKind::Key, id: key.caller.key_id }, user.scope] {
         assert!(scopes.contains(&LedgerChange::Limits(scope)), "the ledger hears of it");
     }
-    assert_eq!(store.profiles().await.unwrap()[0].had_by, [1, 1, 0]);
+    assert_eq!(store.profiles().await.unwrap()[0].use_counts, [1, 1, 0]);
     assert!(matches!(store.remove_profile("basic", &actor()).await, Err(StoreError::Conflict { .. })));
     let without = KeyChange { profile: Some(String::new()), ..KeyChange::default() };
     let (key, _) = store.update(&id, &without, &actor()).await.unwrap();
@@ -88,7 +88,7 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
 }
 
 pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(store: &Store) {
-    let source = |id: &str| Some(Source { origin: format!("litellm:{id}"), said: "{}".into() });
+    let source = |id: &str| Some(Source { origin: format!("litellm:{id}"), imported_json: "{}".into() });
     let named = |name: &str| OwnerChange { name: Some(name.into()), ..OwnerChange::default() };
     let team = ImportedOwner {
         kind: ScopeKind::Team,
@@ -101,7 +101,7 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
     let change = KeyChange { name: Some("old app".into()), team: Some(Some([41; 16])), ..KeyChange::default() };
     let earlier = vec![(KeyHash::from_secret("sk-before"), wall_us() + 1_000_000_000)];
     let secret = Some((hash, "sk-...tern".to_owned()));
-    let key = ImportedKey { id: [42; 16], secret, change, earlier, source: source("k") };
+    let key = ImportedKey { id: [42; 16], secret, change, earlier_secrets: earlier, source: source("k") };
     let wrong = ImportedOwner { id: [43; 16], change: named(" "), ..team.clone() };
     let all = [
         ImportEntry::Owner(Box::new(team.clone())),
@@ -121,7 +121,7 @@ pub(super) async fn what_another_gateway_has_is_taken_over_whole_or_not_at_all(s
     let found = store.keys_by_hash(&[hash, KeyHash::from_secret("sk-other")]).await.unwrap();
     assert_eq!((found.len(), found[0].1.source.as_ref().unwrap().origin.as_str()), (1, "litellm:k"));
     let change = KeyChange { tag: Some("x".into()), ..KeyChange::default() };
-    let again = ImportedKey { secret: None, change, earlier: Vec::new(), ..key };
+    let again = ImportedKey { secret: None, change, earlier_secrets: Vec::new(), ..key };
     let again =
         [ImportEntry::Owner(Box::new(ImportedOwner { is_new: false, ..team })), ImportEntry::Key(Box::new(again))];
     assert!(store.import(&again, true, &actor()).await.unwrap().is_empty());
