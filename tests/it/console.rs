@@ -268,6 +268,8 @@ async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     browser.open(&format!("{console}/changes")).await;
     let changes = browser.wait_for_text("Undo").await;
     assert!(changes.contains("extra give app") && changes.contains("input $9.00 per million"), "{changes}");
+    let time = browser.run("return document.querySelector('time').textContent.replace(/[0-9]/g, '0')").await;
+    assert!(["00:00:00 UTC", "0000-00-00 00:00:00 UTC"].contains(&time.as_str().unwrap()), "{time}");
     browser.press("Undo").await;
     wait_until(async || {
         !admin(Method::GET, "/prices", Value::Null).await["prices"]

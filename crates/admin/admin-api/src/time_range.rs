@@ -25,7 +25,7 @@ pub struct Period {
 pub struct TimeRange {
     /// The length of a range that ends now, in seconds. It cannot be combined with `from`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(max = 3_660 * 86_400))]
+    #[schemars(range(min = 1, max = 3_660 * 86_400))]
     pub last_s: Option<u64>,
     /// The start of the range, e.g. `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,7 @@
 //! Formats the changes in the audit log as readable text, for the console and the CLI.
 
-use crate::formatting::{amount, quota_name, text};
+use crate::formatting::{amount, price_per_million, quota_name, text, unit_price};
+use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
 use serde_json::Value;
 use store::format::rfc3339;
 
@@ -48,8 +49,10 @@ fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
         let minute: String = rfc3339(number).replace('T', " ").chars().take(16).collect();
         return (quota_name(name), format!("{minute} UTC"));
     }
+    let is_unit_price = OPTIONAL_PRICES.iter().any(|price| price.name == name && matches!(price.unit, PriceUnit::Each));
     match name.strip_suffix("_per_1k") {
-        Some(part) => (quota_name(part), format!("{} per million", amount(name, number.saturating_mul(1_000)))),
+        Some(part) => (quota_name(part), format!("{} per million", price_per_million(number))),
+        None if is_unit_price => (quota_name(name), unit_price(number)),
         None if name == "delta" => ("by".to_owned(), format!("{sign}{}", amount(&text(&detail["quota"]), number))),
         None => (quota_name(name), format!("{sign}{}", amount(name, number))),
     }
@@ -59,6 +62,12 @@ fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn prices_are_not_rounded_to_cents() {
+        let detail = json!({ "input_nano_usd_per_1k": 75_000, "web_search_nano_usd": 25_000_000 });
+        assert_eq!(describe_change(&detail), "input $0.075 per million, web search $0.025");
+    }
 
     #[test]
     fn a_change_description_omits_unchanged_fields() {

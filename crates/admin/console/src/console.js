@@ -4,19 +4,21 @@ const main = () => document.getElementById('main');
 
 // A browser that does not know the zone shows UTC.
 function format(options) {
-  try { return new Intl.DateTimeFormat(undefined, { ...options, timeZone: main()?.dataset.timeZone ?? 'UTC' }); }
-  catch { return new Intl.DateTimeFormat(undefined, { ...options, timeZone: 'UTC' }); }
+  try { return new Intl.DateTimeFormat('en-US', { ...options, timeZone: main()?.dataset.timeZone ?? 'UTC' }); }
+  catch { return new Intl.DateTimeFormat('en-US', { ...options, timeZone: 'UTC' }); }
 }
 
+// Shows times as `2027-01-01 14:59:20 UTC` in every locale. Today's times omit the date.
 function shown(root) {
-  const date = { year: 'numeric', month: 'short', day: 'numeric' }, clock = { hour: 'numeric', minute: '2-digit', timeZoneName: 'short' };
-  const day = format(date), timeOnly = format({ ...clock, second: '2-digit' }), full = format({ ...date, ...clock });
+  const clock = { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23', timeZoneName: 'short' };
+  const date = format({ year: 'numeric', month: '2-digit', day: '2-digit' }), time = format(clock);
+  const day = when => date.format(when).replace(/(\d+)\/(\d+)\/(\d+)/, '$3-$1-$2');
   for (const at of root.querySelectorAll('time')) {
     const when = new Date(at.dateTime);
     if (isNaN(when)) continue;
-    const today = day.format(when) === day.format(new Date());
+    const today = day(when) === day(new Date());
     at.title = at.dateTime;
-    at.textContent = (today ? timeOnly : full).format(when);
+    at.textContent = today ? time.format(when) : `${day(when)} ${time.format(when)}`;
   }
 }
 

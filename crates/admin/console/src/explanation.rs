@@ -1,11 +1,10 @@
 //! Explains the gateway's decision on a request. Administrators see this under Logs, and all users see their own
 //! requests under My usage.
 
-use crate::formatting::{count, money, or_dash, time, took};
+use crate::formatting::{count, money, or_dash, price_per_million, time, took};
 use crate::layout::table;
 use admin_api::diagnostics::explanations::{AttemptAmounts, AttemptExplanation, LimitShare, RequestExplanation};
 use maud::{Markup, html};
-use store::identity::Dollars;
 
 /// Renders the three-sentence summary of a decision, followed by its details.
 pub(crate) fn render(request: &RequestExplanation) -> Markup {
@@ -43,7 +42,6 @@ fn attempts_table(attempts: &[AttemptExplanation]) -> Markup {
         }
         None => html! { "–" },
     };
-    let per_million = |nano_usd_per_1k: u64| format!("${}", Dollars(nano_usd_per_1k.saturating_mul(1_000)));
     let row = |attempt: &AttemptExplanation| {
         let target = attempt.target.as_ref().filter(|_| attempt.target != attempt.model);
         vec![
@@ -52,7 +50,10 @@ fn attempts_table(attempts: &[AttemptExplanation]) -> Markup {
             html! { (took(attempt.wait_us)) },
             amounts(attempt.reserved.as_ref()),
             amounts(attempt.charged.as_ref()),
-            html! { @if let Some(price) = &attempt.price { (per_million(price.input_nano_usd_per_1k)) " input, " (per_million(price.output_nano_usd_per_1k)) " output" } @else { "–" } },
+            html! { @if let Some(price) = &attempt.price {
+                (price_per_million(price.input_nano_usd_per_1k)) " input, "
+                (price_per_million(price.output_nano_usd_per_1k)) " output"
+            } @else { "–" } },
         ]
     };
     let rows: Vec<Vec<Markup>> = attempts.iter().map(row).collect();
@@ -78,5 +79,19 @@ pub(crate) fn search(page: &str, id: Option<&str>) -> Markup {
             label { "Request ID or time" input name="why" placeholder="req_… or yesterday at 14:10" value=[id]; }
             button { "Explain" }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use admin_api::diagnostics::explanations::AttemptPrice;
+
+    #[test]
+    fn an_attempt_shows_its_exact_price() {
+        let price = AttemptPrice { input_nano_usd_per_1k: 75_000, output_nano_usd_per_1k: 2_500_000 };
+        let attempt = AttemptExplanation { price: Some(price), ..AttemptExplanation::default() };
+        let shown = attempts_table(&[attempt]).into_string();
+        assert!(shown.contains("$0.075 input, $2.50 output"), "{shown}");
     }
 }

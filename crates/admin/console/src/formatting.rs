@@ -4,8 +4,11 @@ use admin_api::limits::quotas::QuotaStatus;
 use maud::{Markup, html};
 use serde_json::Value;
 use std::fmt::Display;
+use store::identity::nano_usd;
 
-pub(crate) use base::format::{count, duration as took, money, plural, signed_money as cost};
+pub(crate) use base::format::{
+    count, duration as took, money, plural, price_per_million, signed_money as cost, unit_price,
+};
 
 /// The text for a missing value.
 const DASH: &str = "–";
@@ -31,6 +34,13 @@ pub(crate) fn rate_limits(limit: impl Fn(&str) -> Option<u64>) -> Option<String>
 /// Formats a quota amount as money if the quota's name indicates a budget, and as a count otherwise.
 pub(crate) fn amount(quota: &str, number: u64) -> String {
     if quota.contains("nano_usd") { money(number) } else { count(number) }
+}
+
+/// Formats a price that the admin API returns as a decimal string in dollars, e.g. `$2.50` for `2.5`.
+pub(crate) fn decimal_price(dollars: Option<&str>) -> String {
+    // `nano_usd` parses only positive amounts.
+    let nano = dollars.and_then(|dollars| if dollars == "0" { Some(0) } else { nano_usd(dollars) });
+    nano.map_or_else(|| "unknown".to_owned(), unit_price)
 }
 
 /// Returns a quota's display name, e.g. `requests per day` for `requests_per_day`. Budget names omit their unit.
@@ -119,6 +129,12 @@ mod tests {
             ["tokens_per_day", "budget_nano_usd", "budget_day_nano_usd", "budget_total_nano_usd", "requests_total"];
         let shown = ["tokens per day", "budget per month", "budget per day", "budget total", "requests total"];
         assert_eq!(names.map(quota_name), shown);
+    }
+
+    #[test]
+    fn decimal_prices_have_at_least_two_decimals() {
+        let prices = [Some("2.5"), Some("0.075"), Some("0"), None];
+        assert_eq!(prices.map(decimal_price), ["$2.50", "$0.075", "$0.00", "unknown"]);
     }
 
     #[test]

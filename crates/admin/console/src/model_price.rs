@@ -1,13 +1,12 @@
 //! The price on a model's page, and the forms that set it.
 
 use crate::admin::url_segment;
-use crate::formatting::or_dash;
+use crate::formatting::{or_dash, price_per_million, unit_price};
 use crate::layout::{field, form, required_field};
 use crate::view::View;
 use admin_api::spend::prices::PriceList;
 use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
-use store::identity::Dollars;
 
 /// Returns the form's input type for a price, the factor to nano-USD, and what the price is for.
 fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {
@@ -26,22 +25,21 @@ pub(crate) fn current(list: Option<&PriceList>, name: &str) -> Markup {
     let builtin = list.prices.iter().filter(|price| price.source == "builtin" && is_model(&price.model));
     let latest = |source: &str| list.prices.iter().rfind(|price| price.model == name && price.source == source);
     let prices: Vec<_> = latest("database").or_else(|| latest("configuration")).into_iter().chain(builtin).collect();
-    let per_million = |nano_usd_per_1k: u64| Dollars(nano_usd_per_1k.saturating_mul(1_000));
     html! {
         @if list.without_price.iter().any(|model| model == name) {
             p.trouble { "This model has no price. Its requests cost $0, so budgets do not limit them." }
         } @else if prices.is_empty() { p.quiet { "The price depends on the upstream model or the target. Run `gateway model price list` to see it." } }
         @for price in prices {
             p {
-                "$" (per_million(price.input_nano_usd_per_1k)) " per million input tokens, $"
-                (per_million(price.output_nano_usd_per_1k)) " per million output tokens."
+                (price_per_million(price.input_nano_usd_per_1k)) " per million input tokens, "
+                (price_per_million(price.output_nano_usd_per_1k)) " per million output tokens."
                 @if price.source == "builtin" { " Built-in list price at " (or_dash(price.host.as_ref())) ", as of " (or_dash(price.as_of.as_ref())) "." }
             }
             @for field in &OPTIONAL_PRICES { @if let Some((nano_usd, (_, factor, what))) = price.optional.get(field.name).zip(describe(field)) {
-                p { "$" (Dollars(nano_usd.saturating_mul(factor))) " per " (what) "." }
+                p { (unit_price(nano_usd.saturating_mul(factor))) " per " (what) "." }
             } }
             @for image in &price.images {
-                p { "$" (Dollars(image.nano_usd)) " per image: " (image.quality) " " (image.size) "." }
+                p { (unit_price(image.nano_usd)) " per image: " (image.quality) " " (image.size) "." }
             }
         }
     }
@@ -69,5 +67,24 @@ pub(crate) fn forms(view: &View, name: &str) -> Markup {
             }
             button { "Save prices" }
         })) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn prices_have_at_least_two_decimals() {
+        let price = json!({
+            "model": "m", "source": "database", "input_nano_usd_per_1k": 2_500_000, "output_nano_usd_per_1k": 75_000,
+            "web_search_nano_usd": 100_000_000, "images": [{ "nano_usd": 200_000_000 }],
+        });
+        let list: PriceList = serde_json::from_value(json!({ "prices": [price] })).unwrap();
+        let shown = current(Some(&list), "m").into_string();
+        for text in ["$2.50 per million input tokens, $0.075 per million", "$0.10 per web search", "$0.20 per image"] {
+            assert!(shown.contains(text), "{shown}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! keys.
 
 use crate::explanation;
-use crate::formatting::{cost, count, rate_limits, time, time_or_dash};
+use crate::formatting::{cost, count, decimal_price, rate_limits, time, time_or_dash};
 use crate::layout::{Page, button, field, form, items, table};
 use crate::outcomes;
 use crate::scope_page::quota_gauges;
@@ -122,14 +122,13 @@ fn new_key(view: &View, list: &PersonalKeyList) -> Markup {
 }
 
 fn models(me: Option<&Me>) -> Markup {
-    let price = |price: Option<&String>| html! { @if let Some(price) = price { "$" (price) } @else { "unknown" } };
     let rows: Vec<Vec<Markup>> = items(me, |me| &me.models)
         .iter()
         .map(|model| {
             vec![
                 html! { (model.name) },
-                price(model.input_usd_per_million.as_ref()),
-                price(model.output_usd_per_million.as_ref()),
+                html! { (decimal_price(model.input_usd_per_million.as_deref())) },
+                html! { (decimal_price(model.output_usd_per_million.as_deref())) },
             ]
         })
         .collect();

@@ -124,7 +124,7 @@ pub struct KeySettings {
     pub tag: Patch<String>,
     /// The number of seconds until the key expires (at least 1), or `null` for a key that never expires.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
-    #[schemars(range(max = EXPIRES_S_MAX))]
+    #[schemars(range(min = 1, max = EXPIRES_S_MAX))]
     pub expires_in_s: Patch<u64>,
     /// The last day on which the key is valid in its team's time zone, e.g. `2027-01-31`. It overrides `expires_in_s`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -194,7 +194,7 @@ pub struct CreatePersonalKeyRequest {
     pub tag: Patch<String>,
     /// The number of seconds until the key expires (at least 1).
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
-    #[schemars(range(max = EXPIRES_S_MAX))]
+    #[schemars(range(min = 1, max = EXPIRES_S_MAX))]
     pub expires_in_s: Patch<u64>,
 }
 

@@ -131,7 +131,7 @@ pub struct PublishMarketplaceModelRequest {
     pub region: Option<String>,
     /// The percentage of the model's limits that all buyers combined can use, from 1 to 100. The default is 50.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(max = 100))]
+    #[schemars(range(min = 1, max = 100))]
     pub share_percent: Option<u8>,
     /// The throughput that buyers can expect, in tokens per second. The default is 0, which means unknown.
     #[serde(skip_serializing_if = "Option::is_none")]

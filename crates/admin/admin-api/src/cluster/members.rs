@@ -109,6 +109,7 @@ pub struct ClusterBackupQuery {
 pub struct AddClusterMemberRequest {
     /// The node's ID, which is required and must be 1 or greater and never used before in this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
     pub id: Option<u64>,
     /// The address at which other nodes connect to the node, which is required, e.g. `10.0.0.4:7081`.
     #[serde(skip_serializing_if = "Option::is_none")]

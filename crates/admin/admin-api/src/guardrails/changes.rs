@@ -70,7 +70,7 @@ pub struct GuardrailUpdate {
     pub pattern: Option<String>,
     /// The maximum length of a match of `pattern`, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(max = 4_096))]
+    #[schemars(range(min = 1, max = 4_096))]
     pub longest: Option<u64>,
     /// The words or phrases to match, regardless of case.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
@@ -118,6 +118,7 @@ pub struct GuardrailServiceUpdate {
     pub service_key: Option<String>,
     /// The timeout for one call to the service, from 10 to 60,000 milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 10, max = 60_000))]
     pub deadline_ms: Option<u64>,
     /// Whether to send the caller's identity to the service.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]

@@ -59,7 +59,7 @@ pub(super) async fn add(
     mut input: BodyInput<AddClusterMemberRequest>,
 ) -> Outcome<ClusterStatus> {
     let AddClusterMemberRequest { id, addr } = input.body().await?;
-    let id = id.filter(|&id| id > 0).ok_or_else(|| {
+    let id = id.ok_or_else(|| {
         AdminError::invalid(
             "id",
             "`id` must be the new node's ID, a whole \

@@ -162,7 +162,13 @@ pub(super) fn choices(schema: &Value) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin_api::Patch;
+    use admin_api::access::keys::KeySettings;
+    use admin_api::access::me::CreatePersonalKeyRequest;
+    use admin_api::cluster::marketplace::PublishMarketplaceModelRequest;
+    use admin_api::cluster::members::AddClusterMemberRequest;
+    use admin_api::guardrails::changes::{GuardrailServiceUpdate, GuardrailUpdate};
+    use admin_api::limits::caches::SetCacheRequest;
+    use admin_api::{Patch, TimeRange};
     use serde::Deserialize;
     use serde_json::json;
 
@@ -226,6 +232,26 @@ mod tests {
         let mut sample = parse_sample(json!({ "rows": [{ "rpm": -1 }], "table": { "any": null } })).unwrap();
         assert_eq!(Value::from(sample.table), json!({ "any": null }));
         assert!(parse_row(sample.rows.remove(0)).unwrap_err().to_string().starts_with("`rpm` must be"));
+    }
+
+    fn assert_minimum<T: RequestType>(field: &str, min: u64) {
+        let schema = request_schema::<T>();
+        let check = |number: u64| check_value(field, &schema["properties"][field], &mut Value::from(number));
+        assert!(check(min).is_ok(), "{field}");
+        let message = check(min - 1).unwrap_err().to_string();
+        assert!(message.starts_with(&format!("`{field}` must be a whole number from {min} to ")), "{message}");
+    }
+
+    #[test]
+    fn a_range_starts_at_the_smallest_accepted_value() {
+        assert_minimum::<KeySettings>("expires_in_s", 1);
+        assert_minimum::<CreatePersonalKeyRequest>("expires_in_s", 1);
+        assert_minimum::<PublishMarketplaceModelRequest>("share_percent", 1);
+        assert_minimum::<AddClusterMemberRequest>("id", 1);
+        assert_minimum::<GuardrailUpdate>("longest", 1);
+        assert_minimum::<GuardrailServiceUpdate>("deadline_ms", 10);
+        assert_minimum::<SetCacheRequest>("ttl_s", 1);
+        assert_minimum::<TimeRange>("last_s", 1);
     }
 
     #[test]

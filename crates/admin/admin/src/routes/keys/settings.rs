@@ -45,7 +45,7 @@ pub(in crate::routes) async fn parse_settings(
         scopes: scopes.into_value_or_empty().map(Scopes::parse).transpose()?,
         models: models.into_value_or_empty(),
         tag: tag.into_value_or_empty(),
-        expires_at: expiry_time(expires_in_s)?.into_change(),
+        expires_at: expiry_time(expires_in_s).into_change(),
         user: match user.into_text_change() {
             Some(Some(user)) => Some(Some(user_id(admin, principal, &user).await?)),
             other => other.map(|_| None),
@@ -158,13 +158,10 @@ pub(in crate::routes) fn stored_tier(tier: api::Tier) -> Tier {
 }
 
 /// Converts a key's remaining lifetime in seconds to its expiration time.
-fn expiry_time(expires_in_s: Patch<u64>) -> Result<Patch<u64>, AdminError> {
+fn expiry_time(expires_in_s: Patch<u64>) -> Patch<u64> {
     match expires_in_s {
-        Patch::Set(0) => {
-            Err(AdminError::invalid("expires_in_s", "must be at least 1, or null for a key that never expires"))
-        }
-        Patch::Set(seconds) => Ok(Patch::Set(cluster_wall_us() + seconds * 1_000_000)),
-        other => Ok(other),
+        Patch::Set(seconds) => Patch::Set(cluster_wall_us() + seconds * 1_000_000),
+        other => other,
     }
 }
 
