@@ -6,7 +6,7 @@
 use crate::{credential, pipeline, prompt_tokens, responses};
 use axum::body::Body;
 use dialects::Route;
-use dialects::shape::Input;
+use dialects::json_limits::Input;
 use engine::app::App;
 use engine::body;
 use engine::error::Error;

@@ -362,7 +362,7 @@ pub(crate) async fn collect(
         }
     }
     let bytes = if all.is_empty() { first } else { all.freeze() };
-    match scan_off_reactor(&bytes, dialects::shape::is_acceptable_response).await? {
+    match scan_off_reactor(&bytes, dialects::json_limits::is_acceptable_response).await? {
         true => Ok(bytes),
         false => Err(Error::UpstreamBroken("has too many JSON values")),
     }

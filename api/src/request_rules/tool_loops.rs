@@ -123,7 +123,7 @@ fn collect_tool_calls<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>
 /// Returns the arguments as a JSON value, parsing them if they are a string.
 fn parse_arguments(arguments: &Value) -> Value {
     let Value::String(text) = arguments else { return arguments.clone() };
-    dialects::shape::parse_tree(text).unwrap_or_else(|| arguments.clone())
+    dialects::json_limits::parse_tree(text).unwrap_or_else(|| arguments.clone())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! also inflated: one element is repeated, and one string is made long.
 
 use crate::inflate::{elements, inflate};
-use dialects::shape::{self, Input, Shape};
+use dialects::json_limits::{self, Input, Shape};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -43,7 +43,7 @@ fn inflated(data: &[u8], string: u16, element: u16) -> Option<Vec<u8>> {
 /// A target writes its input in four formats and checks each result, so its budget is many times the cost of one request. The fixed part
 /// covers static tables, and the text that translation may repeat.
 fn within_budget(data: &[u8], read: fn(&[u8])) {
-    let _ = shape::check(Input::Texts, data);
+    let _ = json_limits::check(Input::Texts, data);
     let structure = Shape::measure(Input::Admin, data).map_or(0, |shape| shape.parsed_bytes());
     let bytes_max = (64 << 20) + 128 * data.len() + 16 * structure;
     let time_max = Duration::from_secs(1) + Duration::from_nanos(5_000 * data.len() as u64 + 200 * structure as u64);

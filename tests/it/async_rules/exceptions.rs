@@ -128,7 +128,7 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
             "crates/platform/config/src/encryption.rs: install",
             "crates/platform/store/src/usage/journal.rs: open",
             "crates/platform/store/src/usage/scan.rs",
-            "crates/platform/store/src/usage/ship_position.rs: load_or_create",
+            "crates/platform/store/src/usage/position_table.rs: load_or_create",
         ],
     ),
     (
@@ -167,8 +167,8 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
             "crates/platform/store/src/identity/snapshot.rs: write",
             "crates/platform/store/src/price_book.rs: save",
             "crates/platform/store/src/private_file.rs",
-            "crates/platform/store/src/usage/position.rs: reset",
-            "crates/platform/store/src/usage/position.rs: save",
+            "crates/platform/store/src/usage/position_file.rs: reset",
+            "crates/platform/store/src/usage/position_file.rs: save",
             "crates/platform/store/src/usage/segment.rs: list",
             "crates/platform/store/src/usage/segment.rs: open",
         ],
@@ -192,7 +192,7 @@ pub(super) const BLOCKING: &[(&str, &[&str])] = &[
     ),
     (
         "Reads the journal's cached metadata, for requests at most once per second. Requests depend on this disk anyway.",
-        &["crates/platform/store/src/usage/journal.rs: disk", "crates/platform/store/src/usage/position.rs: load"],
+        &["crates/platform/store/src/usage/journal.rs: disk", "crates/platform/store/src/usage/position_file.rs: load"],
     ),
     ("Deliberate: log lines are written synchronously, so that a crash loses none.", &["node/src/daemon/log.rs"]),
     ("Uses the async `Command` of Tokio.", &["services/marketplace/src/accounts.rs: send_verification"]),

@@ -173,7 +173,10 @@ impl GatewayClient {
             if condition(&metrics) {
                 return Ok(metrics);
             }
-            anyhow::ensure!(clock::elapsed_since(started_us) < timeout, "timed out waiting for the metrics: {metrics:?}");
+            anyhow::ensure!(
+                clock::elapsed_since(started_us) < timeout,
+                "timed out waiting for the metrics: {metrics:?}"
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -1,7 +1,7 @@
 //! Parses a client's realtime event within the input limits and the memory budget. An event that cannot be parsed is
 //! rejected, never forwarded.
 
-use dialects::shape::{Input, Shape};
+use dialects::json_limits::{Input, Shape};
 use engine::body::{BodyMemory, MemoryReservation};
 use engine::error::Error;
 use serde::Deserialize;

@@ -18,7 +18,7 @@ use dialects::endpoints::{
     Attachments, EndpointKind, REALTIME, REALTIME_TRANSCRIPTION, ReportedUsage, restore_base64, strip_base64,
 };
 use dialects::tokens::Meter;
-use dialects::{Family, Route, Wire, shape};
+use dialects::{Family, Route, Wire, json_limits};
 use engine::body::MemoryReservation;
 use engine::error::Error;
 use engine::off_reactor::{analyze_off_reactor, off_reactor};
@@ -207,7 +207,7 @@ impl Conversation {
             Some(Message::Close(_)) | None => return Err(CloseReason::ProviderDisconnected),
             Some(_) => return Ok(()),
         };
-        if !shape::is_acceptable_response(text.as_bytes()) {
+        if !json_limits::is_acceptable_response(text.as_bytes()) {
             return self.end_with(&Error::UpstreamBroken("has too many JSON values")).await;
         }
         let Ok(head) = serde_json::from_str::<Head<'_>>(&text) else {
@@ -279,7 +279,7 @@ impl Conversation {
     }
 
     async fn on_session_event(&mut self, event_type: &str, text: &str) -> Result<(), CloseReason> {
-        let Some(mut event) = shape::parse_tree(text).filter(Value::is_object) else {
+        let Some(mut event) = json_limits::parse_tree(text).filter(Value::is_object) else {
             return match event_type {
                 "error" => self.send_to_client(text.to_owned()).await,
                 // The session's settings decide what it costs, so it cannot continue without them.

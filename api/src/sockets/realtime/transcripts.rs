@@ -59,7 +59,7 @@ impl Transcripts {
 
 /// Returns whether an event only echoes text from the client, which the request rules have already checked.
 fn is_client_text(event: &str) -> bool {
-    let event = dialects::shape::parse_tree(event).unwrap_or_default();
+    let event = dialects::json_limits::parse_tree(event).unwrap_or_default();
     let item = &event["item"];
     let is_from_client =
         matches!(item["role"].as_str(), Some("user" | "system")) || item["type"] == "function_call_output";

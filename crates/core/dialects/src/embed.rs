@@ -8,8 +8,8 @@ use super::json_writer::{Object, object, object_text, quoted};
 use super::request_outline::{self, FieldNames, RequestOutline, TopField};
 use crate::chat::Usage;
 use crate::error::Error;
+use crate::json_limits;
 use crate::litellm_fields;
-use crate::shape;
 use crate::tokens::Tokenizer;
 use base64::Engine;
 use serde::Deserialize;
@@ -90,7 +90,7 @@ pub fn decode_token_ids(body: &[u8], tokenizer: Tokenizer) -> Option<DecodedInpu
     if !raw.starts_with('[') || raw[1..].trim_start().starts_with('"') {
         return None;
     }
-    if !shape::is_within(raw.as_bytes(), DECODED_IDS_MAX) {
+    if !json_limits::is_within(raw.as_bytes(), DECODED_IDS_MAX) {
         return Some(DecodedInput::TooMany);
     }
     let one = serde_json::from_str::<Vec<u32>>(raw).map(|tokens| vec![tokens]);

@@ -66,7 +66,7 @@ pub fn can_forward(failure: &Failure, upstream: Wire, client: Wire) -> bool {
 /// Returns whether an error body has the structure of `family`. Cloud platforms also return errors in their own
 /// structures.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
-    let parsed = crate::shape::parse_tree(body).unwrap_or_default();
+    let parsed = crate::json_limits::parse_tree(body).unwrap_or_default();
     parsed["error"]["message"].is_string() && (family != Family::Anthropic || parsed["type"] == "error")
 }
 

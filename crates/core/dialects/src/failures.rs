@@ -31,7 +31,7 @@ pub fn parse_error(family: Family, status: u16, body: &[u8]) -> Failure {
     if !failure.message.is_empty() {
         return failure;
     }
-    let extracted_message = match crate::shape::parse_tree(&*text) {
+    let extracted_message = match crate::json_limits::parse_tree(&*text) {
         Some(value) => find_message(&value),
         None => Some(text.trim()).filter(|text| !text.is_empty() && !text.starts_with('<')).map(str::to_owned),
     };
@@ -98,7 +98,7 @@ pub fn detect_failed_response(client: Wire, wire: Wire, body: &[u8]) -> Option<F
     }
     let text = std::str::from_utf8(body).ok()?;
     if wire.is_embedding() {
-        let error = crate::shape::parse_tree(text)?;
+        let error = crate::json_limits::parse_tree(text)?;
         let is_error = error.get("error").is_some_and(|error| !error.is_null());
         return is_error.then(|| FailedResponse { failure: parse_error(wire.family(), 502, body), usage: None });
     }

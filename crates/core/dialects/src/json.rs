@@ -90,7 +90,7 @@ pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, repaired: &'a mut Stri
     if let Ok(value) = serde_json::from_str(text) {
         return Some(value);
     }
-    *repaired = crate::shape::parse_tree(text)?.to_string();
+    *repaired = crate::json_limits::parse_tree(text)?.to_string();
     serde_json::from_str(repaired).ok()
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn lenient<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializ
 
 /// Reads a provider's field as a tree. A field with too many values is treated as absent.
 pub(crate) fn small_tree<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<serde_json::Value>, D::Error> {
-    Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::shape::parse_tree(raw.get())))
+    Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::json_limits::parse_tree(raw.get())))
 }
 
 /// Returns the byte range of `part` within `whole`. `part` must be a slice of `whole`.

@@ -27,6 +27,7 @@ pub mod fuzzing;
 pub mod gemini;
 mod hashed_chunks;
 pub mod json;
+pub mod json_limits;
 mod json_writer;
 pub mod litellm_fields;
 pub mod model_fields;
@@ -42,16 +43,15 @@ pub mod request_outline;
 pub mod responses;
 mod schema;
 mod segmented_bytes;
-pub mod shape;
 mod signature_removal;
 mod signatures;
 mod splice;
 pub mod sse;
 mod stop_sequences;
-pub mod strings;
 mod surrogates;
 #[cfg(test)]
 mod tests;
+pub mod text_visitor;
 pub mod tokens;
 pub mod vendor;
 

@@ -123,7 +123,7 @@ fn end_event(
     cuts: &mut Vec<Range<usize>>,
 ) -> Result<(), EventTooLarge> {
     let Some((data, at)) = event_data(&bytes[event.clone()]) else { return Ok(()) };
-    if !crate::shape::is_acceptable_response(&data) {
+    if !crate::json_limits::is_acceptable_response(&data) {
         return Err(EventTooLarge);
     }
     match inspector.inspect(&data) {

@@ -1,13 +1,13 @@
 //! Networking for the gateway and the marketplace: TCP listeners, trusted TLS certificates and restrictions on supplier
 //! addresses.
 
-mod cause;
 mod listener;
+mod root_cause;
 mod supplier_addresses;
 mod supplier_client;
 pub mod tls;
 
-pub use cause::root_cause;
 pub use listener::bind;
+pub use root_cause::root_cause;
 pub use supplier_addresses::resolve_supplier;
 pub use supplier_client::{SupplierClient, SupplierError};

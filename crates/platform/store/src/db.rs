@@ -4,7 +4,7 @@
 mod backup;
 mod connections;
 mod database;
-mod foreign;
+mod external_tables;
 mod hosts;
 mod migrate;
 #[cfg(test)]
@@ -20,7 +20,7 @@ mod transfer;
 pub use backup::RestoreError;
 pub use database::{Database, DatabaseError};
 pub(crate) use database::{KEY_QUERIES_MAX, Lane};
-pub use foreign::{ReadTablesError, read_tables};
+pub use external_tables::{ReadTablesError, read_tables};
 pub use schema::{Schema, Step};
 pub use transaction::DbTransaction;
 pub use transfer::{CopySummary, DatabaseTransfer, Progress, SyncCursor, TransferError};

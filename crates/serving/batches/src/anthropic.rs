@@ -4,8 +4,8 @@
 
 use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::content::{self, Writer};
+use crate::context::{DAY_US, database_error, now};
 use crate::input::InputReader;
-use crate::shared::{DAY_US, database_error, now};
 use crate::{create, files};
 use axum::body::Body;
 use dialects::{Route, Wire};

@@ -1,6 +1,6 @@
 //! An authenticated request to a file or batch route, and the parsing and response code that these routes share.
 
-use crate::shared::{BatchContext, database_error, now};
+use crate::context::{BatchContext, database_error, now};
 use axum::body::Body;
 use engine::error::Error;
 use http::header::CONTENT_TYPE;

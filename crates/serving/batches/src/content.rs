@@ -1,7 +1,7 @@
 //! Writes file contents, and reads them either completely or one line at a time.
 
 use crate::chunk_store::{CHUNK_BYTES, ChunkStore};
-use crate::shared::{BatchContext, DAY_US, database_error, now};
+use crate::context::{BatchContext, DAY_US, database_error, now};
 use axum::body::Body;
 use bytes::Bytes;
 use engine::error::Error;

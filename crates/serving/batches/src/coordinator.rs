@@ -4,9 +4,9 @@
 //! Every worker does the first two tasks, and the worker with the lowest number does the other two. It is harmless if
 //! two workers do them at the same time.
 
+use crate::context::{DAY_US, HOUR_US, database_error, now};
 use crate::forecast::{ForecastInput, Limits, LineSize};
-use crate::shared::{DAY_US, HOUR_US, database_error, now};
-use crate::work::{BatchWork, LEASE, tenants};
+use crate::worker_state::{BatchWork, LEASE, tenants};
 use crate::{provider_batch, results};
 use engine::error::Error;
 use jobs::Job;

@@ -2,9 +2,9 @@
 //! is kept from the creating request.
 
 use crate::api_request::BatchApiRequest;
+use crate::context::{database_error, now, run_blocking};
 use crate::input::{Input, InputReader};
 use crate::provider_batch;
-use crate::shared::{database_error, now, run_blocking};
 use bytes::Bytes;
 use dialects::Route;
 use engine::envelope;
@@ -130,7 +130,7 @@ pub(crate) async fn complete(
             X-Tokligence-Session-Budget-Usd and X-Tokligence-Session-Tokens headers.";
         return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", reason));
     }
-    let mut tenants = crate::work::tenants(&shared.app, &request.caller, &batch.model).to_vec();
+    let mut tenants = crate::worker_state::tenants(&shared.app, &request.caller, &batch.model).to_vec();
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     batch.session = session.and_then(|session| Some(session.tenants.first()?.scope.id));
     batch.progress.is_judged =

@@ -3,7 +3,7 @@
 
 use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::content::{self, Writer};
-use crate::shared::{HOUR_US, SECOND_US, database_error, now};
+use crate::context::{HOUR_US, SECOND_US, database_error, now};
 use axum::body::Body;
 use engine::body::{multipart_error, stream_large_body};
 use engine::error::Error;

@@ -3,7 +3,7 @@
 //! The forecast fits the remaining lines into the capacity that interactive traffic left unused at the same hours of
 //! past weeks, adjusted for the batch's observed throughput. The code is pure, except that it reads the limits.
 
-use crate::shared::{DAY_US, HOUR_US, SECOND_US};
+use crate::context::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
 use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
 use store::batches::{Batch, Forecast, HourlyUsage};

@@ -2,7 +2,7 @@
 //! line waits here instead.
 
 use crate::provider_batch::{self, BatchSubmitter, CheckedPolicy, ServiceResult};
-use crate::work::{LineSlot, Outcome, Stage, tenants};
+use crate::worker_state::{LineSlot, Outcome, Stage, tenants};
 use crate::{input, results};
 use axum::body::Body;
 use bytes::Bytes;

@@ -2,8 +2,8 @@
 
 use crate::api_request::{BatchApiRequest, json_reply, list_response};
 use crate::chunk_store::CHUNK_BYTES;
+use crate::context::{SECOND_US, WINDOW_US_MAX, database_error, now};
 use crate::input::{self, InputReader};
-use crate::shared::{SECOND_US, WINDOW_US_MAX, database_error, now};
 use crate::{create, files};
 use axum::body::Body;
 use engine::body::stream_large_body;

@@ -6,9 +6,9 @@
 
 mod api_client;
 
+use crate::context::{BatchContext, HOUR_US};
 use crate::input;
-use crate::shared::{BatchContext, HOUR_US};
-use crate::work::{BatchWork, LineSlot, Stage};
+use crate::worker_state::{BatchWork, LineSlot, Stage};
 use api_client::{BatchApiClient, LineResponses, ProviderBatchStatus};
 use bytes::Bytes;
 use engine::App;

@@ -4,8 +4,8 @@
 //! Python SDK.
 
 use crate::content::Writer;
+use crate::context::{BatchContext, now};
 use crate::files;
-use crate::shared::{BatchContext, now};
 use engine::error::truncate_input;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Registers the file and batch routes under the same base paths as the other routes of each API format.
 
 use crate::api_request::BatchApiRequest;
-use crate::shared::BatchContext;
+use crate::context::BatchContext;
 use crate::{anthropic, files, openai};
 use axum::Router;
 use axum::body::Body;

@@ -1,6 +1,6 @@
 //! Finds the open batches that are next in line, and runs a bounded number of workers for them on this node.
 
-use crate::shared::{BatchContext, now};
+use crate::context::{BatchContext, now};
 use crate::worker;
 use jobs::{Job, Reporter};
 use std::collections::HashMap;

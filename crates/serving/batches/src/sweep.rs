@@ -1,6 +1,6 @@
 //! Deletes expired files and batches, and restores the second copy of each chunk after a node is lost.
 
-use crate::shared::{BatchContext, DAY_US, WINDOW_US_MAX, now};
+use crate::context::{BatchContext, DAY_US, WINDOW_US_MAX, now};
 use jobs::{Job, Outcome, Reporter};
 use std::collections::BTreeSet;
 use std::sync::Arc;

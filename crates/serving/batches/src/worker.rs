@@ -3,11 +3,11 @@
 //! The worker keeps a few lines waiting for capacity, so that the ledger can fill every gap in the traffic. Several
 //! times per second, the worker takes a turn at the database to write results and claim more lines.
 
+use crate::context::{BatchContext, now};
 use crate::forecast::Limits;
 use crate::provider_batch::{self, BatchSubmitter};
 use crate::sent_log::{self, SentLog};
-use crate::shared::{BatchContext, now};
-use crate::work::{BatchWork, LineSlot, Stage, State};
+use crate::worker_state::{BatchWork, LineSlot, Stage, State};
 use crate::{coordinator, line};
 use jobs::Reporter;
 use ledger::model::TenantLimits;

@@ -6,11 +6,11 @@
 mod affinity;
 mod choice;
 mod regions;
-mod repeats;
 mod replicas;
+mod resends;
 
-pub use repeats::{ResendCounts, ResendReason};
 pub use replicas::ReplicaAttempts;
+pub use resends::{ResendCounts, ResendReason};
 
 use crate::admission::{Admission, AlternativeTargets};
 use crate::circuits::{CircuitStatus, Circuits, Probe};

@@ -6,7 +6,7 @@ use admin_api::JsonObject;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Query};
 use bytes::{Bytes, BytesMut};
-use dialects::shape::{self, Input};
+use dialects::json_limits::{self, Input};
 use futures_util::StreamExt;
 use http::header::IF_MATCH;
 use http::request::Parts;
@@ -100,7 +100,7 @@ fn last_field(bytes: &[u8]) -> Option<String> {
 
 /// Parses a body that must be a JSON object.
 pub(super) fn body_fields(bytes: &[u8]) -> Result<JsonObject, AdminError> {
-    if let Err(error) = shape::check(Input::Admin, bytes) {
+    if let Err(error) = json_limits::check(Input::Admin, bytes) {
         return Err(AdminError::invalid("body", error.to_string()));
     }
     match serde_json::from_slice(bytes) {

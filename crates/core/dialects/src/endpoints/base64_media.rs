@@ -1,7 +1,7 @@
 //! Removes base64 images and audio from a response before its text is scanned, and restores them afterward. A
 //! replacement inside the encoded data would corrupt it.
 
-use crate::strings::apply_edits;
+use crate::text_visitor::apply_edits;
 use memchr::memmem;
 use std::ops::Range;
 

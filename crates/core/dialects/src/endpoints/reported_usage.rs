@@ -4,7 +4,7 @@
 use super::{EndpointKind, Unit};
 use crate::chat::{EventAction, ImageOptions, MediaTokens, ResponseSummary, Usage};
 use crate::fields::Members;
-use crate::{json, shape};
+use crate::{json, json_limits};
 use serde_json::Value;
 
 /// The usage that a provider has reported so far.
@@ -29,7 +29,7 @@ impl ReportedUsage {
         let scale = if kind.unit == Unit::Second { 1_000.0 } else { 1.0 };
         // Subtract an epsilon so that floating-point error does not round up to an extra millisecond.
         let amount = amount.map(|amount| (amount * scale - 1e-6).ceil() as u64);
-        let value = |name| member(members, name).and_then(shape::parse_tree);
+        let value = |name| member(members, name).and_then(json_limits::parse_tree);
         // Cohere reports tokens in `meta`.
         let of_cohere = || tokens(value("meta")?.get("billed_units")?);
         let text = |name| member(members, name).map(|raw| raw.trim_matches('"'));
@@ -53,7 +53,7 @@ fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
     if raw.starts_with('[') {
         return Some(json::iter_elements(raw).count() as f64);
     }
-    let value = shape::parse_tree(raw)?;
+    let value = json_limits::parse_tree(raw)?;
     // vLLM reports the duration as a string.
     let found = value.pointer(rest)?;
     found.as_f64().or_else(|| found.as_str()?.parse().ok()).filter(|number| *number >= 0.0)

@@ -190,7 +190,7 @@ pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     }
     // Without `alt=sse`, a stream error is also wrapped in an array.
     let body = body.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(body);
-    let parsed = crate::shape::is_small_tree(body.as_bytes()).then(|| serde_json::from_str(body).ok());
+    let parsed = crate::json_limits::is_small_tree(body.as_bytes()).then(|| serde_json::from_str(body).ok());
     let ErrorEnvelope { error } = parsed.flatten().unwrap_or_default();
     let delay = error.details.iter().find_map(|detail| detail["retryDelay"].as_str());
     let seconds = delay.and_then(|text| text.trim_end_matches('s').parse::<f64>().ok());

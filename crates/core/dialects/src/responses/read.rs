@@ -6,9 +6,9 @@ use crate::chat::{
 };
 use crate::error::Error;
 use crate::fields::{Fields, JsonNode, unsupported_error};
+use crate::json_limits;
 use crate::json_writer::object_text;
 use crate::openai::read::{parse_choice_keyword, parse_function_tool, parse_schema_format};
-use crate::shape;
 use std::collections::HashSet;
 
 /// The prefix that marks `encrypted_content` as redacted reasoning, which only its provider can read.
@@ -72,7 +72,7 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     for tool in top.array("tools")? {
         self::parse_tool(&mut request, &tool, |bytes| {
             repeated += bytes;
-            shape::check_repeated(repeated, body.len())
+            json_limits::check_repeated(repeated, body.len())
         })?;
     }
     parse_tool_choice(&mut request, &mut top)?;

@@ -371,7 +371,7 @@ fn to_failure(error: ErrorDetails) -> Failure {
 
 /// Wraps an error event in the standard `error` object, unless the event already has one.
 fn wrap_error(data: &str) -> String {
-    if crate::shape::parse_tree(data).is_some_and(|event| event["error"].is_object()) {
+    if crate::json_limits::parse_tree(data).is_some_and(|event| event["error"].is_object()) {
         return data.to_owned();
     }
     format!(r#"{{"error":{data}}}"#)

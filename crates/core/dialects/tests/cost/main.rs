@@ -10,9 +10,9 @@ use bytes::Bytes;
 use dialects::chat::{ModelResponse, PromptCaching, RequestChanges};
 use dialects::cloud::{ClaudeHeaders, Cloud};
 use dialects::endpoints::{self, Attachments, KINDS, UsageEstimate};
+use dialects::json_limits::{Input, Shape};
 use dialects::models::Profile;
-use dialects::shape::{Input, Shape};
-use dialects::strings::{self, TextContext, TextVisitor};
+use dialects::text_visitor::{self, TextContext, TextVisitor};
 use dialects::tokens::Tokenizer;
 use dialects::{Error, Reader, ResponseMeta, Route, Wire, responses};
 use inflate::{elements, inflate};
@@ -122,7 +122,7 @@ fn request_parsers(from: Wire) -> Vec<(String, Parser)> {
         |&to: &Wire| (format!("to {to:?}"), Box::new(move |body: &[u8]| drop(translate(from, to, body))) as Parser);
     let mut parsers: Vec<_> = targets.iter().map(translation).collect();
     let mut add = |name: &str, parser: Parser| parsers.push((name.to_owned(), parser));
-    add("firewall", Box::new(|body| drop(strings::visit(str::from_utf8(body).unwrap(), &mut NoopVisitor))));
+    add("firewall", Box::new(|body| drop(text_visitor::visit(str::from_utf8(body).unwrap(), &mut NoopVisitor))));
     match from {
         Wire::Chat => add("end user", Box::new(|body| drop(dialects::end_user::strip_end_user(body)))),
         Wire::Responses => add("stored", Box::new(|body| drop(responses::items::from_request(body, "s")))),
@@ -238,7 +238,7 @@ fn nested_text_is_not_copied_at_every_level() {
 
 fn json_inside_a_string_builds_no_large_tree() {
     let body = format!(r#"{{"content":"[{}[]]"}}"#, "[],".repeat(100_000));
-    assert!(allocated(|| drop(strings::visit(&body, &mut NoopVisitor))) < body.len());
+    assert!(allocated(|| drop(text_visitor::visit(&body, &mut NoopVisitor))) < body.len());
 }
 
 fn text_that_translation_repeats_has_a_limit() {

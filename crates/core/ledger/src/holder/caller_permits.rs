@@ -3,7 +3,7 @@
 //! Permits have separate slices because a request can run for minutes, whereas a slice of rate limits and quotas is
 //! replaced after a second.
 
-use super::holding::AckState;
+use super::local_pool::AckState;
 use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::CallerAmounts;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! A single slice of a caller's limits, with its usage and the state that must be reported to the ledger.
 
 use super::RemainingQuota;
-use super::holding::AckState;
+use super::local_pool::AckState;
 use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::{CallerAmounts, QuotaUnit, Spend, TenantLimits, Tenants};
 use crate::time::BootTime;

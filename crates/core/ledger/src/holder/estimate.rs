@@ -1,6 +1,6 @@
 //! A node's estimate of when a request can be admitted, which is the basis for `Retry-After`.
 
-use super::holding::LocalPool;
+use super::local_pool::LocalPool;
 use super::{LeaseHolder, Request, WaitId};
 use crate::entry::Backlog;
 use crate::model::{BucketLimit, ByRate, Dimension};

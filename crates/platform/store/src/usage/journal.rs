@@ -3,11 +3,11 @@
 use super::codec::{Record, RecordRef};
 use super::decisions::Decision;
 use super::disk_space::DiskSpaceCheck;
-use super::position;
+use super::position_file;
+use super::position_table::JournalId;
 use super::record::{CallId, IncompleteReason, Intent, RequestId, SettledAttempt, Status};
 use super::scan::{self, UnfinishedCall};
 use super::segment::{self, JournalError, Position, Reader};
-use super::ship_position::JournalId;
 use super::writer::Writer;
 use ledger::model::{CountedQuotas, Epoch, Incarnation, NodeId, Priority};
 use parking_lot::Mutex;
@@ -110,9 +110,9 @@ impl Journal {
             TryLockError::WouldBlock => JournalError::Busy(dir.display().to_string()),
             TryLockError::Error(source) => failed(source),
         })?;
-        let scan = scan::scan(dir, &options.boot_id, position::load(dir))?;
+        let scan = scan::scan(dir, &options.boot_id, position_file::load(dir))?;
         if scan.segments.is_empty() {
-            position::reset(dir).map_err(failed)?;
+            position_file::reset(dir).map_err(failed)?;
         }
         let id = JournalId::load_or_create(dir, options.node, scan.segments.is_empty()).map_err(failed)?;
         let previous_run = match scan.last_boot_id {
@@ -277,7 +277,7 @@ impl Journal {
     pub fn unshipped_bytes(&self) -> u64 {
         let dir = self.inner.writer.dir();
         let end = self.inner.writer.end();
-        let at = position::load(self.inner.writer.dir());
+        let at = position_file::load(self.inner.writer.dir());
         if at.segment == end.segment {
             return end.offset.saturating_sub(at.offset);
         }

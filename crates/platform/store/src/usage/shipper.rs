@@ -7,11 +7,11 @@
 use super::codec::Record;
 use super::decisions::{self, Packer, UnmergedSlots};
 use super::journal::Journal;
-use super::position;
+use super::position_file;
+use super::position_table;
 use super::record::{Intent, SettledAttempt};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
-use super::ship_position;
 use super::tags::TagLimit;
 use crate::db::Database;
 use base::clock::boot_us;
@@ -63,7 +63,7 @@ pub struct Shipper {
 impl Shipper {
     /// Creates a shipper that resumes from the saved position.
     pub fn new(journal: Journal, database: Database) -> Self {
-        let at = position::load(journal.writer().dir());
+        let at = position_file::load(journal.writer().dir());
         let batch = Vec::new();
         let decisions = Packer::default();
         let unmerged = UnmergedSlots::default();
@@ -114,7 +114,7 @@ impl Shipper {
 
     /// Reads the position from the database and rewinds to it if necessary.
     async fn sync_position(&mut self) -> Result<(), ShipError> {
-        let shipped = ship_position::load(&self.database, self.journal.id()).await?;
+        let shipped = position_table::load(&self.database, self.journal.id()).await?;
         let stored_position = shipped.map(|shipped| shipped.position);
         let is_first = self.checked_us.is_none() && self.in_database.is_none();
         let end = self.journal.writer().end();
@@ -144,8 +144,8 @@ impl Shipper {
             "usage records for this period are lost because the journal no longer contains them"
         );
         let mut tx = self.database.begin().await?;
-        ship_position::record_gap(&mut tx, self.journal.id(), from_wall_us, to_wall_us).await?;
-        if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, at).await? {
+        position_table::record_gap(&mut tx, self.journal.id(), from_wall_us, to_wall_us).await?;
+        if !position_table::advance(&mut tx, self.journal.id(), self.in_database, at).await? {
             return Err(ShipError::PositionChanged);
         }
         tx.commit().await?;
@@ -179,7 +179,7 @@ impl Shipper {
                     false => rows::begin_and_insert(&self.database, &mut self.batch).await?,
                 };
                 let added = decisions::add_decisions(&mut tx, self.journal.id().node, &self.decisions).await?;
-                if !ship_position::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
+                if !position_table::advance(&mut tx, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::PositionChanged);
                 }
                 tx.commit().await?;
@@ -248,7 +248,7 @@ impl Shipper {
 
     fn acknowledge(&self) {
         let writer = self.journal.writer();
-        if let Err(error) = position::save(writer.dir(), self.position) {
+        if let Err(error) = position_file::save(writer.dir(), self.position) {
             tracing::warn!(%error, "failed to save the usage journal position");
         }
         if let Err(error) = writer.trim(self.position) {

@@ -3,7 +3,7 @@
 //! The sources are the same as for the gateway's own batch routes, which use the same formats.
 
 use crate::results::strip_newlines;
-use crate::work::BatchWork;
+use crate::worker_state::BatchWork;
 use bytes::Bytes;
 use engine::error::truncate_input;
 use engine::routing::Target;

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::off_reactor::scan_off_reactor;
 use bytes::Bytes;
 use dialects::SegmentedBytes;
-use dialects::shape::{self, Input};
+use dialects::json_limits::{self, Input};
 
 /// The number of copies of a request's text during translation: in the hub, in the new body and in the retained parts
 /// of that body.
@@ -54,7 +54,7 @@ pub async fn reserve_for_parsing(
     if body.len() <= SMALL_BODY_BYTES_MAX {
         return Ok(ParsingMemory::default());
     }
-    let structure_bytes = Box::pin(scan_off_reactor(body, move |body| shape::check(input, body))).await??;
+    let structure_bytes = Box::pin(scan_off_reactor(body, move |body| json_limits::check(input, body))).await??;
     if structure_bytes > 0 {
         // The body is reserved already, so without this check a request that never fits would be told to retry.
         memory.check_fits(body.len() + structure_bytes)?;

@@ -3,7 +3,7 @@
 use super::findings::Findings;
 use super::services::{Filter, Services, Source, Text, Verdict};
 use crate::error::Error;
-use dialects::strings::{self, TextContext, TextVisitor};
+use dialects::text_visitor::{self, TextContext, TextVisitor};
 use firewall::rules::{Mode, NEW_CHARACTERS_MAX, UnreadablePolicy};
 use firewall::scan::{Modes, RuleMatch, Scanner};
 use futures_util::future::BoxFuture;
@@ -145,7 +145,7 @@ pub(super) fn collect_texts(body: &str) -> Vec<FilterInput> {
     }
     let mut texts = TextCollector(Vec::new(), HashSet::new(), HashSet::new());
     serde_json::from_str::<Tools>(body).unwrap_or_default().collect_names(&mut texts.2);
-    strings::visit(body, &mut texts);
+    text_visitor::visit(body, &mut texts);
     texts.0
 }
 

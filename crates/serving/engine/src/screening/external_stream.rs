@@ -14,8 +14,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::gemini::reply::Framing;
-use dialects::strings::stream::{self, EndedTexts, TextId};
-use dialects::strings::{self, TextContext, TextVisitor};
+use dialects::text_visitor::stream::{self, EndedTexts, TextId};
+use dialects::text_visitor::{self, TextContext, TextVisitor};
 use futures_util::future::BoxFuture;
 use http_body::Frame;
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +94,7 @@ impl ExternalFilterStream {
             let data = data.trim();
             let found = stream::find_chunks(self.wire, data);
             is_over |= data == "[DONE]" || found.ended != EndedTexts::Others;
-            strings::visit_event(
+            text_visitor::visit_event(
                 data,
                 &found.chunks,
                 &mut EventTextCollector { texts: &mut self.texts, complete_texts: &mut self.complete_texts },
@@ -150,7 +150,7 @@ impl ExternalFilterStream {
                 out.push_str(line);
                 continue;
             };
-            let new = strings::visit_event(data, &stream::find_chunks(self.wire, data).chunks, &mut replace);
+            let new = text_visitor::visit_event(data, &stream::find_chunks(self.wire, data).chunks, &mut replace);
             match new {
                 Some(new) => out.extend(["data: ", &new, "\n"]),
                 None => out.push_str(line),

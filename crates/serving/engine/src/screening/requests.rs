@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::off_reactor::{analyze_off_reactor, off_reactor};
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::strings::{self, ReasoningStatus, TextContext, TextVisitor};
+use dialects::text_visitor::{self, ReasoningStatus, TextContext, TextVisitor};
 use firewall::example::mask_match;
 use firewall::placeholder::Placeholders;
 use firewall::rules::{Mode, Rule, RuleSubject, UnreadablePolicy};
@@ -182,7 +182,7 @@ impl RequestScreen {
             Placeholders::new(secret).with_coding_agent(self.is_coding_agent),
         );
         visitor.records_numbers = self.response_modes.contains(&Mode::Redact);
-        let mut changed = strings::visit(text, &mut visitor);
+        let mut changed = text_visitor::visit(text, &mut visitor);
         if visitor.may_have_typed_placeholder
             && visitor.enforced_matches <= REDACTED_MAX
             && !visitor.placeholders.is_empty()
@@ -191,7 +191,7 @@ impl RequestScreen {
             let mut again =
                 RequestVisitor::new(scanner, &self.request_modes, verdicts, std::mem::take(&mut visitor.placeholders));
             again.escapes = true;
-            changed = strings::visit(text, &mut again);
+            changed = text_visitor::visit(text, &mut again);
             visitor = again;
         }
         let unreadable = visitor.unreadable + usize::from(self.is_unreadable);
@@ -362,7 +362,7 @@ impl TextVisitor for RequestVisitor<'_> {
         if changed.is_none() && edits.is_empty() {
             return None;
         }
-        let sent = strings::apply_edits(text, &edits);
+        let sent = text_visitor::apply_edits(text, &edits);
         self.placeholders.record_urls(&sent);
         Some(sent)
     }

@@ -4,7 +4,7 @@ use super::external_filters::{ExternalFilters, Outcome, Verdicts, collect_texts}
 use super::findings::Findings;
 use super::requests::BlockReason;
 use crate::error::Error;
-use dialects::strings::{self, TextContext, TextVisitor};
+use dialects::text_visitor::{self, TextContext, TextVisitor};
 use firewall::placeholder::Placeholders;
 use firewall::response_filter::{FilterEvent, ResponseFilter, TextDestination};
 use firewall::rules::Mode;
@@ -89,7 +89,7 @@ impl ResponseRules {
         findings: &mut Findings,
     ) -> Result<Option<String>, BlockReason> {
         let mut visitor = ResponseVisitor { rules: self, verdicts, findings, blocked: None };
-        let changed = strings::visit(body, &mut visitor);
+        let changed = text_visitor::visit(body, &mut visitor);
         match visitor.blocked {
             Some(rule) => Err(BlockReason { rule: self.scanner.name(rule).clone() }),
             None => Ok(changed),
@@ -121,7 +121,7 @@ impl ResponseRules {
                     let kind = kinds.iter().find(|(start, _)| *start == at.start).map_or("found", |(_, kind)| kind);
                     edits.push((at.clone(), self.placeholders.response_replacement(kind, &text[at])));
                 }
-                Ok(Cow::Owned(strings::apply_edits(text, &edits)))
+                Ok(Cow::Owned(text_visitor::apply_edits(text, &edits)))
             }
         }
     }

@@ -9,8 +9,8 @@ use super::requests::BlockReason;
 use super::responses::{ResponseRules, ResponseVisitor};
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::strings::stream::{self, EndedTexts, TextId, TextKind};
-use dialects::strings::{self, TextContext, TextVisitor};
+use dialects::text_visitor::stream::{self, EndedTexts, TextId, TextKind};
+use dialects::text_visitor::{self, TextContext, TextVisitor};
 use firewall::json_filter::JsonFilter;
 use firewall::response_filter::{FilterEvent, ResponseFilter};
 use std::collections::BTreeMap;
@@ -236,7 +236,7 @@ impl StreamScreener {
             ends: found.ended,
             event,
         };
-        let mut changed = strings::visit_event(event, &found.chunks, &mut visitor);
+        let mut changed = text_visitor::visit_event(event, &found.chunks, &mut visitor);
         let blocked = visitor.response_visitor.blocked;
         if let Some(rule) = blocked {
             return Err(BlockReason { rule: rules.scanner.name(rule).clone() });

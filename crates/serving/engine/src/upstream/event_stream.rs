@@ -7,7 +7,7 @@ use super::UpstreamResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes, BytesMut};
-use dialects::shape;
+use dialects::json_limits;
 use futures_util::{StreamExt, stream};
 use http::HeaderValue;
 use http_body_util::BodyExt;
@@ -101,9 +101,9 @@ fn parse_string_headers(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
 /// Converts a message to an Anthropic event. The names are from `ResponseStream` in botocore's bedrock-runtime model.
 fn event(message: &Message) -> Option<Bytes> {
     let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-    let payload = shape::parse_tree(&message.payload[..]).unwrap_or_default();
+    let payload = json_limits::parse_tree(&message.payload[..]).unwrap_or_default();
     let data = match (header(":message-type")?, header(":event-type")) {
-        ("event", Some("chunk")) => shape::parse_tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
+        ("event", Some("chunk")) => json_limits::parse_tree(&STANDARD.decode(payload["bytes"].as_str()?).ok()?)?,
         ("event", _) => json!({ "type": "ping" }),
         _ => {
             let name = header(":exception-type").or(header(":error-code")).unwrap_or("error");

@@ -218,7 +218,7 @@ async fn rows_wait_for_a_database_that_is_down() {
     for _ in 0..2 {
         assert!(matches!(shipper.ship().await, Err(ShipError::Database(_))));
     }
-    assert_eq!(position::load(&path), Position::default());
+    assert_eq!(position_file::load(&path), Position::default());
     let up = database(dir.path()).await;
     assert_eq!(Shipper::new(journal, up.clone()).ship().await.unwrap(), 1);
     assert_eq!(rows(&up).await.len(), 1);
@@ -266,7 +266,7 @@ async fn shipped_segments_are_trimmed_unless_they_or_the_next_have_an_open_attem
     shipper.ship().await.unwrap();
     assert_eq!(segment::list(&path).unwrap(), all, "all are young");
     journal.writer().age();
-    assert_eq!(journal.writer().trim(position::load(&path)).unwrap(), 0, "a call is open in the second");
+    assert_eq!(journal.writer().trim(position_file::load(&path)).unwrap(), 0, "a call is open in the second");
     long.settle(&settled(2)).unwrap();
     journal.writer().age();
     shipper.ship().await.unwrap();

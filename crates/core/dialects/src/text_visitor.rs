@@ -8,8 +8,8 @@
 mod outline;
 pub mod stream;
 
+use crate::json_limits;
 use crate::json_writer::quoted;
-use crate::shape;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE};
 use outline::{Frame, Outline, Token, Value};
@@ -300,7 +300,7 @@ fn unescape_owned(raw: &str) -> String {
 fn is_json(text: &str) -> bool {
     // A request's limits do not cover JSON inside its strings. Larger JSON is scanned as plain text.
     text.trim_start().starts_with(['{', '['])
-        && shape::is_small_tree(text.as_bytes())
+        && json_limits::is_small_tree(text.as_bytes())
         && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 

@@ -2,8 +2,8 @@
 //! still to be written to the database.
 
 use crate::content::Reader;
+use crate::context::{BatchContext, database_error};
 use crate::sent_log::SentLog;
-use crate::shared::{BatchContext, database_error};
 use engine::App;
 use engine::error::Error;
 use http::header::CONTENT_TYPE;

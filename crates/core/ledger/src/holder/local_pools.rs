@@ -3,7 +3,7 @@
 //! The cost of building a message to the leader depends only on those pools, and not on the total number of pools.
 
 use super::demand::intervals_after_tick;
-use super::holding::LocalPool;
+use super::local_pool::LocalPool;
 use crate::entry::{LeaseRequest, PoolReport};
 use crate::model::{PoolId, PoolTerms};
 use std::collections::{BTreeMap, BTreeSet};
