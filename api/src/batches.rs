@@ -35,7 +35,8 @@ pub fn authenticate<'a>(
     })
 }
 
-/// Returns the caller acting as the user, or in the team, that the headers specify.
+/// Determines who pays for the request. Returns `caller` acting as the end user, or in the team, that the headers
+/// specify, or `caller` unchanged if they specify neither.
 pub fn resolve_payer<'a>(
     app: &'a App,
     caller: Arc<Caller>,
@@ -69,7 +70,7 @@ pub fn serve_line<'a>(
     Box::pin(pipeline::infer(app, route, Origin::Batch(line), request, context))
 }
 
-/// Builds the response from a request's outcome, and records a rejection.
+/// Converts a request's outcome into the HTTP response. An error is also recorded as a rejected request.
 pub fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     if let Err(error) = &outcome {
         engine::unsent_requests::count(app, context, error);

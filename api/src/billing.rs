@@ -16,7 +16,8 @@ pub(crate) struct Biller<'a> {
     pub(crate) prices: &'a dyn Prices,
     pub(crate) target: &'a Target,
     pub(crate) tools: Option<&'a ToolCosts>,
-    /// Whether the call has a marketplace price, which covers everything that the supplier does.
+    /// Whether the call is billed at a marketplace price. That price is all-inclusive, so other models that the
+    /// supplier runs for the call are not billed separately.
     pub(crate) has_marketplace_price: bool,
 }
 

@@ -59,7 +59,8 @@ pub(crate) async fn infer(
     }
 }
 
-/// Converts a rejection by the pass's budget into `PassSpent`. Other errors are returned unchanged.
+/// Converts a rejection into `PassSpent` if its cause is the total budget of the buyer's marketplace pass. Other errors
+/// are returned unchanged.
 fn to_buyer_error(error: Error) -> Error {
     match error {
         Error::Rejected(
@@ -71,7 +72,8 @@ fn to_buyer_error(error: Error) -> Error {
     }
 }
 
-/// A response body that is interrupted when its capacity is reclaimed.
+/// The body of a response to a marketplace buyer. It is interrupted when the gateway reclaims the capacity for its own
+/// requests.
 struct SoldBody {
     /// The inner body, or `None` once the capacity has been reclaimed.
     body: Option<Body>,

@@ -27,13 +27,14 @@ use surcharges::TokenOptions;
 /// `realtime_response_create_params.py` in OpenAI's SDK.
 pub(crate) const VOICE_OUTPUT_MAX: u64 = 4_096;
 
-/// A request without a cap may reserve its remaining quota divided by this value, if that exceeds its usual allowance.
+/// Limits the share of a quota that one request without an output cap may reserve while other requests are running. The
+/// request may reserve the remaining quota divided by this value, or its usual output allowance if that is more.
 const QUOTA_SHARE_DIVISOR: u64 = 8;
 
 /// The estimated tokens and cost of a request at one pool.
 pub(crate) struct CostEstimate {
     pub(crate) resolved: ResolvedModel,
-    /// The model that the tokens are counted and charged for.
+    /// The name of the model whose limits and price apply to the request.
     pub(crate) model: Arc<str>,
     /// The caller's limits that apply to the request, including the limits for this model.
     pub(crate) tenants: Tenants,
@@ -44,22 +45,27 @@ pub(crate) struct CostEstimate {
     pub(crate) cap: Option<u64>,
     /// The price of the request's tokens.
     pub(crate) price: Price,
-    /// The price at each target, if targets differ. `price` is then the highest price.
+    /// The price at each of the model's targets, if their prices differ. The `price` field then contains the highest of
+    /// these prices.
     pub(crate) target_prices: TargetPrices,
-    /// The model's own price, saved while `price` is a supplier's price.
+    /// The model's regular price, saved so that it can be restored while `price` is replaced by a marketplace
+    /// supplier's price.
     own_price: Option<Box<Price>>,
     /// The amount to reserve: the expected usage for rate limits, and the worst case for hard quotas and budgets.
     pub(crate) spend: Spend,
     worst_case: Option<WorstCase>,
-    /// The limit that shortened the response: a session limit or the model's context length.
+    /// The name of the limit that lowered the request's output cap, if any: a session limit, or `"context"` for the
+    /// model's context length.
     pub(crate) capped_by: Option<&'static str>,
-    /// The size and price of the request according to its entry in the table of endpoint types.
+    /// The estimated usage and price of a request to a special endpoint type, such as image generation or audio. `None`
+    /// for other requests.
     pub(crate) endpoint: Option<Box<EndpointEstimate>>,
     /// The request's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// The limit on provider-run tool calls that is sent to the provider.
     pub(crate) tool_cap: Option<ToolCap>,
-    /// Whether a budget applies, in which case unpriced items are charged at the conservative rates.
+    /// Whether a budget applies to the request. If so, usage that has no listed price is charged at conservative
+    /// fallback rates.
     pub(crate) is_budgeted: bool,
     /// Whether the spend is independent of the response's length.
     is_fixed: bool,
@@ -77,7 +83,8 @@ struct WorstCase {
     /// The part of `output_max` that the client allotted to reasoning. Claude requires a cap above this value.
     reasoning: u64,
     choices: u64,
-    /// The output tokens, excluding reasoning, that are enough while other requests have reserved part of the quota.
+    /// The output tokens per choice, excluding reasoning, to allow this request while concurrent requests have reserved
+    /// part of the same quota.
     contended_output: u64,
     /// The highest cost of an input token as a percentage of its price, because the token may be written to a cache.
     prompt_percent: u64,
@@ -86,7 +93,8 @@ struct WorstCase {
     /// Whether the request has a session budget, which must never be exceeded. The reservation then covers any possible
     /// response.
     has_session_budget: bool,
-    /// The reservation for tools without a cap and for referenced files, in nano-USD.
+    /// The extra amount to reserve for costs that cannot be estimated, in nano-USD. It covers provider-run tools
+    /// without a call limit and files that the request references.
     reserve_nano_usd: u64,
 }
 
@@ -99,14 +107,16 @@ impl CostEstimate {
         self.price.spend(self.prompt_tokens, self.spend.tokens.saturating_sub(self.prompt_tokens))
     }
 
-    /// Returns the quota and budget that remain if the request uses its expected amount.
+    /// Returns the remaining `(quota, budget)` assuming that the request uses only its expected amount. The arguments
+    /// have the full reservation deducted, so the part reserved for the worst case is added back.
     pub(crate) fn remaining_after(&self, quota: Option<u64>, budget: Option<u64>) -> (Option<u64>, Option<u64>) {
         let on_top = self.spend.cost_nano_usd.saturating_sub(self.expected_spend().cost_nano_usd);
         let add = |left: Option<u64>, more: u64| left.map(|left| left.saturating_add(more));
         (add(quota, self.spend.extra_tokens), add(budget, on_top))
     }
 
-    /// Returns the pool that updates its typical usage from this request when it completes.
+    /// Returns a `UsageLearner` that updates the pool's typical token usage when this request completes. Returns `None`
+    /// if the request has a fixed cost or is not chat-like.
     pub(crate) fn usage_learner(&self, choices: u64) -> Option<UsageLearner> {
         if self.is_fixed || self.endpoint.as_ref().is_some_and(|endpoint| !endpoint.usage.kind.is_like_chat()) {
             return None;
@@ -163,8 +173,9 @@ impl CostEstimate {
         cost.saturating_add(worst.reserve_nano_usd)
     }
 
-    /// Lowers the cap on tool calls so that they cost at most half of what remains of `free` after a response of
-    /// `output` tokens. At least one call is allowed. Returns whether the cap changed.
+    /// Lowers the cap on provider-run tool calls to fit a budget that has `free` nano-USD left. The tool calls may cost
+    /// at most half of what remains after paying for a response of `output` tokens, but at least one call is always
+    /// allowed. Returns whether the cap changed.
     pub(crate) fn fit_tool_calls(&mut self, kind: QuotaKind, free: u64, output: u64) -> bool {
         let (Some(tools), Some(cap), Some(worst)) = (&self.tools, self.tool_cap, self.worst_case) else { return false };
         let minimum = self.cost_without_capped_tools(&WorstCase { output_max: output.min(worst.output_max), ..worst });
@@ -198,7 +209,8 @@ impl CostEstimate {
         self.prompt_tokens.saturating_add(output_max.saturating_mul(worst.choices))
     }
 
-    /// Returns the highest output cap per choice at which the request needs no more than `free`.
+    /// Returns the highest output cap per choice at which the request's worst case fits into `free`, the unreserved
+    /// amount of a quota or budget of type `kind`.
     pub(crate) fn affordable_output(&self, kind: QuotaKind, free: u64) -> u64 {
         let mut fits = 0;
         let mut maximum = self.worst_case_output();
@@ -231,14 +243,16 @@ impl CostEstimate {
         true
     }
 
-    /// Returns the output allowance per choice while other requests have reserved part of the same quota. Those
-    /// requests are unlikely to use their full reservations.
+    /// Returns the output tokens per choice to allow this request while concurrent requests have reserved part of the
+    /// same quota. Less than the worst case is enough, because those requests are unlikely to use their full
+    /// reservations.
     pub(crate) fn contended_output(&self) -> u64 {
         let maximum = self.worst_case_output();
         self.worst_case.map_or(maximum, |worst| worst.contended_output.saturating_add(worst.reasoning).min(maximum))
     }
 
-    /// Caps an uncapped request while other requests are running.
+    /// Sets an output cap on a request that has none, so that it leaves quota for concurrent requests. `quotas` lists
+    /// the unreserved amount of each quota.
     ///
     /// The request reserves the usual allowance, or a fraction of the remaining quota if that is more. Otherwise, a few
     /// such requests would reserve a whole budget and use little of it.
@@ -251,7 +265,8 @@ impl CostEstimate {
     }
 }
 
-/// Returns the price used for admission, and the per-target prices used for charging if they differ.
+/// Returns the price at which the request is admitted, and the price of each target. The per-target prices are used for
+/// the final charge, and are empty if all targets cost the same.
 fn prices(app: &App, caller: &Caller, model: &str, found: &ResolvedModel) -> (Price, TargetPrices) {
     if let Some(pass) = &caller.pass {
         return (full_price(pass.price), TargetPrices::default());

@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::identity::{Caller, Identity, LookupError, RouteGroup, TEAM_HEADER};
 
-/// The `people_by` value of a key whose requests specify their end user in the body.
+/// The value of an API key's `people_by` setting which means that requests identify their end user in the body, not in
+/// a header.
 pub(crate) const END_USER_IN_BODY: &str = "user";
 
 /// Authenticates the caller, trying the in-memory cache first, and checks that the key may use the route group. Headers
@@ -61,7 +62,8 @@ pub(crate) async fn authenticate_key(
     }
 }
 
-/// Returns the caller acting as the user, or in the team, that the headers specify.
+/// Determines who pays for the request. Returns `caller` acting as the end user, or in the team, that the headers
+/// specify, or `caller` unchanged if they specify neither.
 pub(crate) async fn resolve_payer(
     identity: &Identity,
     caller: Arc<Caller>,

@@ -65,7 +65,8 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
     }
 }
 
-/// Returns the most permissive mode that any model is in while the node has no majority.
+/// Returns the name of the most permissive degraded mode that any model is in while this node cannot reach a Raft
+/// majority, or `None` if no model is degraded.
 fn scheduling_degraded(app: &App) -> Option<&'static str> {
     let active = app.limit_status.degraded_modes();
     let modes = [DegradedMode::FailOpen, DegradedMode::FairShare, DegradedMode::FailClosed];

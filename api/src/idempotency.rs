@@ -88,7 +88,8 @@ fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
 
 /// The result of claiming an idempotency key.
 enum KeyClaim {
-    /// This request is to be served. Contains `None` if there is no ledger, in which case nothing is stored.
+    /// This request claimed the key and must be executed. The claim is `None` if the node has no response store, in
+    /// which case the response is not saved for retries.
     Acquired(Option<ResponseClaim>),
     /// Another request has already produced the response.
     Replay(SavedResponse),

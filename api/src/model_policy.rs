@@ -17,7 +17,7 @@ impl ModelNames {
         Self([name, found.model.clone(), found.pool.label.clone()])
     }
 
-    /// Resolves a name that the gateway may not serve itself.
+    /// Returns the names of the model `name`. If the gateway does not serve that model, all three names are `name`.
     pub(crate) fn resolve(app: &App, name: &str) -> Self {
         match app.pools.find(name) {
             Some(found) => Self::new(name.into(), &found),
@@ -61,8 +61,8 @@ pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
         || app.firewall.active_rules().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
 }
 
-/// Checks a model that the upstream runs alongside the requested model, such as a transcription model or a tool's
-/// model.
+/// Checks that the caller may use a secondary model, which the upstream runs alongside the requested model. Examples
+/// are a transcription model and a tool's model.
 ///
 /// The upstream receives `name` unchanged, so the name also refers to every configured model with that upstream name.
 /// Returns all of these models.

@@ -23,7 +23,7 @@ const CREATED_AT: &str = "1970-01-01T00:00:00Z";
 /// The model methods that Gemini clients may call.
 const METHODS: [&str; 3] = ["generateContent", "streamGenerateContent", "countTokens"];
 
-/// A model's description in each API format.
+/// The description of one model, with a variant for each API format.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum ModelView<'a> {
@@ -73,7 +73,7 @@ struct Capacity {
     max_context_length: Option<u64>,
 }
 
-/// A list of models in each API format.
+/// The body of a model list response, with a variant for each API format.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum List<'a> {
@@ -132,8 +132,8 @@ pub(crate) async fn retrieve(
     Ok(json_response(StatusCode::OK, &model_view(context.family, id, &found.pool, found.pool.limits)))
 }
 
-/// Returns the names that a key may request: models, aliases, and names in the key's allow-list that only a pattern
-/// serves.
+/// Returns the model names to list for an API key, each with its pool. They are the allowed models and aliases, plus
+/// names in the key's allow-list that are served only through a wildcard pattern.
 ///
 /// Patterns are omitted, because a menu built from this list would offer them as models.
 fn visible_models(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {

@@ -39,7 +39,8 @@ impl Origin {
         }
     }
 
-    /// Returns the target whose batch service handles the request instead of a direct upstream call.
+    /// Returns the target whose provider batch API executes this request, or `None` if the request is sent as a direct
+    /// upstream call.
     pub(crate) fn batch_service(&self) -> Option<&Arc<Target>> {
         self.batch_line()?.service_target()
     }

@@ -83,7 +83,8 @@ struct ReadRequest {
     caller: Arc<Caller>,
     credentials: PresentedCredentials,
     original: OriginalRequest,
-    /// The policy that turned `original` into `body`, `outline` and `screening`.
+    /// The guardrail and model policy that was applied to the client's original request. It produced this struct's
+    /// `body`, `outline` and `screening` fields.
     policy: AppliedPolicy,
     /// The session that the request counts toward, if its key has session limits.
     session: Option<Box<Session>>,
@@ -93,7 +94,8 @@ struct ReadRequest {
     outline: Arc<RequestOutline>,
     /// The stored conversation that the request belongs to.
     conversation: Option<Arc<StoredConversation>>,
-    /// Whether a stream is formatted as a JSON array.
+    /// Whether a streaming response is sent as one JSON array instead of server-sent events, as Gemini clients can
+    /// request.
     is_array: bool,
     priority: Priority,
     /// The maximum wait for capacity. `wait_until` is the resulting deadline, which is set when the wait starts.
@@ -103,15 +105,16 @@ struct ReadRequest {
     attempts: Attempts,
     prepared: PreparedRequest,
     parsing: ParsingCost,
-    /// The renewal state, set while the request's admission is being renewed.
+    /// The renewal state, set while the request is exchanging an expired admission permit for a new one.
     renewal: Option<Box<Renewal>>,
-    /// The connection that the request kept during the renewal.
+    /// The upstream connection that the request kept while its expired admission permit was renewed.
     checkout: Option<Checkout>,
     /// The guardrail rules for the response.
     screening: Option<Arc<ResponseRules>>,
     /// The files of a multipart request.
     upload: Option<Arc<Upload>>,
-    /// The response cache's action for the request.
+    /// The result of the response cache lookup: a hit to serve, or a miss whose response will be stored. `None` if the
+    /// request does not use the cache.
     cache: Option<Box<CacheStep>>,
 }
 
@@ -148,7 +151,8 @@ impl ReadRequest {
         }
     }
 
-    /// Returns whether the request is encoded before admission.
+    /// Returns whether the upstream request body is encoded before admission, so that encoding does not use up the
+    /// short-lived admission permit. This applies to large bodies and to requests whose earlier permit expired.
     fn is_encoded_early(&self) -> bool {
         is_large(&self.body) || self.renewal.is_some() || self.attempts.resends.has_resent(ResendReason::NewAdmission)
     }
@@ -177,9 +181,10 @@ struct ReadyRequest {
     permit: Box<AdmissionPermit>,
 }
 
-/// The outcome for a request that is denied capacity.
+/// The next step for a request that admission control rejected: route it again, or fail it.
 enum AdmissionDenial {
-    /// Only suppliers are unavailable, so the request is routed again.
+    /// Only marketplace suppliers are unavailable, because their free tier is exhausted. The request is routed again to
+    /// try the model's other targets.
     Reroute(Box<ReadRequest>),
     Final(Box<FinalFailure>),
 }
@@ -190,7 +195,8 @@ enum CallOutcome {
     Responding(Box<RunningCall>),
     /// The request must be routed again. Nothing has been sent to the client.
     Reroute(Box<ReadRequest>),
-    /// The target did not process the request. It goes to the same target once its admission is renewed.
+    /// The target did not process the request. The request gets a new admission permit and is then sent to the same
+    /// target again.
     Renew(Box<LateRequest>),
     /// The request failed, and a retry would not help.
     Failed(Box<FinalFailure>),
@@ -245,7 +251,8 @@ pub(crate) async fn infer(
     }
 }
 
-/// Returns the final failure of a request that has no attempts left.
+/// Converts the last failure of a request that has no attempts left into the result for the client, and records its
+/// outcome in the metrics.
 fn respond_with_failure(
     app: &App,
     failed: FinalFailure,

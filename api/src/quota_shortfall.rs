@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The shortest response that is worth a call, in tokens. The last response of a session may be cut short.
+/// The lowest output cap at which a request is still sent when its session has nearly exhausted its quota, in tokens.
+/// The session's last response may therefore be cut short.
 const SESSION_OUTPUT_MIN: u64 = 256;
 
 /// The initial interval at which a waiting request polls the remaining quota. It grows to `POLL_INTERVAL_MAX`.
@@ -29,7 +30,8 @@ pub(crate) struct QuotaRequester<'a> {
     pub(crate) tenants: &'a [TenantLimits],
     /// The name and limits of the request's session.
     pub(crate) session: Option<(&'a Arc<str>, &'a [TenantLimits])>,
-    /// Whether the request prefers waiting for more budget to a shortened response, as a batch line does.
+    /// Whether the request would rather wait for more budget than have its output cap lowered. This is true for batch
+    /// lines.
     pub(crate) can_wait: bool,
 }
 
@@ -127,8 +129,8 @@ pub(crate) async fn shrink_or_wait(
     }
 }
 
-/// Returns the session's remaining budget in nano-USD and its remaining tokens, assuming that the admitted request uses
-/// its expected amount.
+/// Returns what the session has left, as `[budget in nano-USD, tokens]`, assuming that the admitted request uses only
+/// its expected amount. `remaining` has the request's full reservation deducted.
 pub(crate) fn session_remaining(remaining: [Option<u64>; 2], estimate: &CostEstimate) -> [Option<u64>; 2] {
     let kinds = [QuotaWindow::Total.budget(), QuotaWindow::Total.tokens()];
     std::array::from_fn(|place| {
@@ -157,7 +159,8 @@ fn session_exhausted(which: (Arc<str>, String), kind: QuotaKind) -> Rejection {
     session_ended(which, &format!("has reached its `{}` limit", setting_name(kind)), more)
 }
 
-/// Builds the rejection for an ended session, with its name and the ID needed to extend it.
+/// Builds the rejection for a session that was stopped or has reached a limit. Its message shows the `gateway session
+/// extend` command for the session, followed by the extra arguments in `more`.
 fn session_ended((name, id): (Arc<str>, String), reason: &str, more: &str) -> Rejection {
     let reason = format!("{reason}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
     Rejection::SessionEnded { name, reason }

@@ -9,7 +9,8 @@ use serde_json::Value;
 /// The JSON fields that refer to a file that the provider fetches.
 const FILE_FIELDS: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
 
-/// Returns the name of the first field that refers to a file.
+/// Returns the name of the first request field that references a file by ID or URL, or `None` if there is no such
+/// field.
 pub(crate) fn find(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     if outline.member(body, "cachedContent").is_some_and(|raw| raw != "null") {
         return Some("cachedContent");

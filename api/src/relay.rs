@@ -43,7 +43,7 @@ pub(crate) struct RelayOptions {
     pub(crate) client: Wire,
     /// The upstream's API format.
     pub(crate) upstream: Wire,
-    /// The parts of the request that were expressed differently for the upstream.
+    /// The changes that were made to the request to fit the upstream's API, which are needed to interpret its response.
     pub(crate) rewrites: Rewrites,
     /// The metadata that a translated response contains in addition to the model's output.
     pub(crate) meta: ResponseMeta,
@@ -51,13 +51,15 @@ pub(crate) struct RelayOptions {
     pub(crate) conversation: Option<Arc<StoredConversation>>,
     /// Whether embeddings are encoded as base64.
     pub(crate) is_base64: bool,
-    /// Whether only the gateway requested usage, in which case it is hidden from the client.
+    /// Whether the gateway asked the upstream for usage in the stream although the client did not. If so, the usage is
+    /// not forwarded to the client.
     pub(crate) usage_injected: bool,
     /// The token counter that is used if the upstream reports no usage.
     pub(crate) meter: Meter,
     /// The time by which the call must complete.
     pub(crate) deadline: Instant,
-    /// The source of deadline extensions for a stream, or `None` if the deadline is fixed.
+    /// Used to check that a Raft majority still confirms this node, which lets an active stream run past its deadline.
+    /// `None` if the deadline is fixed.
     pub(crate) limit_status: Option<Arc<dyn LimitStatus>>,
     /// The response chunks that have already been read.
     pub(crate) first_chunks: Vec<Bytes>,
@@ -65,7 +67,8 @@ pub(crate) struct RelayOptions {
     pub(crate) screening: Option<Arc<ResponseRules>>,
     /// The endpoint type, unless it is chat or embeddings.
     pub(crate) kind: Option<&'static EndpointKind>,
-    /// The response cache's action for the request.
+    /// The result of the response cache lookup: a hit to serve, or a miss whose response will be stored. `None` if the
+    /// request does not use the cache.
     pub(crate) cache: Option<Box<CacheStep>>,
     /// The WebSocket details, if the response arrives on a WebSocket.
     pub(crate) socket_call: Option<Box<SocketCallInfo>>,
@@ -240,7 +243,8 @@ async fn screen_response(rules: &ResponseRules, body: Bytes, call: &mut Call) ->
     Ok(outcome?.map_or_else(|| body.clone(), Bytes::from))
 }
 
-/// Parses a non-streaming response for its usage, and returns its events for translation.
+/// Parses a non-streaming response, records its usage in `seen`, and returns its events for translation. `is_passed`
+/// means that the response is forwarded untranslated, in which case the list may be empty.
 fn parse_response(
     wire: Wire,
     mut reader: Reader,
@@ -330,8 +334,9 @@ fn usage_from_error(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
     if is_read && seen.usage.is_some() { call.usage(&mut seen) } else { Usage::default() }
 }
 
-/// The error for a response that contains a malformed tool call. Only Gemini has a finish reason for this. Other
-/// clients retry after an error and treat anything else as a normal end.
+/// The error message for a response that contains a malformed tool call. Only Gemini's API has a finish reason for that
+/// case. Clients of other APIs get an error so that they retry, because they would treat any finish reason as a normal
+/// end.
 const MALFORMED_TOOL_CALL: &str = "contains a malformed tool call";
 
 /// Reads a complete body within the size and time limits. A body that arrives in one chunk is not copied.

@@ -11,16 +11,19 @@ use std::time::Duration;
 use tokio::sync::oneshot::Receiver;
 use tokio::time::Timeout;
 
-/// A stalled or full disk delays a response by at most this long. The report stays queued and is written later.
+/// The maximum time that the end of a response waits for its marketplace report to reach the disk, in case the disk is
+/// stalled or full. After the timeout, the report stays queued and is written later.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type NextFrame = Option<Result<Frame<Bytes>, axum::Error>>;
 type ReportWrite = Pin<Box<Timeout<Receiver<()>>>>;
 
-/// A body that holds back everything after the end of its deal until the report is written.
+/// The body of a response that was bought or sold on the marketplace. It withholds its final frame until the usage
+/// report for that trade is on disk, so that a crash cannot leave the response unpaid.
 pub(crate) struct ReportedBody {
     body: Body,
-    /// A function that returns the pending report write once the deal has ended.
+    /// A function that returns a receiver which signals when the marketplace report has been written. It returns `None`
+    /// while the trade is still in progress.
     take_write: Box<dyn Fn() -> Option<Receiver<()>> + Send>,
     delayed: Option<(NextFrame, ReportWrite)>,
 }

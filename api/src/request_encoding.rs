@@ -28,14 +28,16 @@ pub(crate) struct EncodedRequest {
     pub(crate) wire: Wire,
     pub(crate) path: String,
     pub(crate) body: UpstreamBody,
-    /// The cost of writing a token to the provider's cache, as a percentage of the input price.
+    /// The cost of writing a token to the provider's prompt cache, as a percentage of the input price: `[short-lived
+    /// cache, cache of an hour or longer]`.
     pub(crate) cache_write_percent: [u64; 2],
 }
 
 /// The parts of a request that its response repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EchoedParts {
-    /// The names of tools other than functions: namespaces, and tools that take text input.
+    /// The names of the request's tools that are not plain functions, as `(namespaces, custom tools)`. Custom tools
+    /// take free text as input.
     pub(crate) tools: (Vec<String>, Vec<String>),
     pub(crate) echo: Vec<(&'static str, String)>,
     pub(crate) is_base64: bool,
@@ -61,7 +63,8 @@ pub(crate) struct PreparedRequest {
     echoed: Option<EchoedParts>,
 }
 
-/// The parameters that determine how a request is encoded. Targets with equal forms share one encoding.
+/// The target-dependent parameters that determine how a request is encoded. Targets with equal parameters share one
+/// encoded request.
 #[derive(Clone, Debug, PartialEq)]
 struct EncodingParams {
     wire: Wire,

@@ -191,7 +191,8 @@ fn wait_ms(wait: Duration) -> u64 {
     u64::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
 }
 
-/// The header names for one rate limit: the limit, the remaining amount and the reset time.
+/// The names of the three response headers that describe one rate limit, in this order: the limit, the remaining amount
+/// and the reset time.
 type RateHeaderNames = [HeaderName; 3];
 
 /// The header names for the request and token rate limits in each API format.

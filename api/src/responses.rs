@@ -27,7 +27,8 @@ use std::sync::Arc;
 use store::conversations::{DEPTH_MAX, StoredResponse};
 use store::identity::{Caller, RouteGroup};
 
-/// The default number of items per page. `PAGE_MAX` is the maximum. Source: OpenAI's API reference, "List input items".
+/// The default number of items per page when listing a stored response's input items. `PAGE_MAX` is the maximum.
+/// Source: OpenAI's API reference, "List input items".
 const DEFAULT_PAGE_SIZE: usize = 20;
 const PAGE_MAX: usize = 100;
 
@@ -184,8 +185,8 @@ fn unavailable(cause: &sqlx::Error) -> Error {
 }
 
 impl StoredConversation {
-    /// Stores a response and returns `last`, the final bytes for the client, which contain the response. If storing
-    /// fails, the returned bytes have `store` set to false.
+    /// Saves `response` to the conversation store, and returns `last`, the final bytes to send to the client. If the
+    /// response was not saved, its copy inside `last` is changed to `"store": false`.
     pub(crate) async fn store_response(self: Arc<Self>, response: Bytes, last: Bytes) -> Bytes {
         let should_store = match &self.writer {
             Some(writer) => writer.save(self.previous.as_deref(), &response).await,

@@ -105,12 +105,13 @@ fn anthropic_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Rout
         .route(&join_path(base, "/messages/count_tokens"), post(count_messages))
 }
 
-/// Returns whether a request calls a model. Other requests, such as admin and list requests, may be slow to process.
+/// Returns whether a request is a model call, meaning a `POST` outside the admin API. Other requests, such as admin and
+/// list requests, may be slow to process.
 pub(crate) fn is_model_call(method: &Method, path: &str) -> bool {
     *method == Method::POST && !path.starts_with("/api/")
 }
 
-/// Passes a request through the layers.
+/// Routes a request, converts a handler panic into status 500, and adds the common response headers.
 ///
 /// The future is mapped instead of awaited, because an `async` block stores the awaited future twice and thousands of
 /// requests may be waiting.
@@ -140,8 +141,8 @@ pub(crate) fn dispatch(
     })
 }
 
-/// Tells the client of a stopping node to close its connection. If the node closed it while idle, the next request
-/// could cross the close.
+/// Adds `Connection: close` to an HTTP/1.1 response while the node is draining. If the node closed the idle connection
+/// itself, the close could race with the client's next request.
 pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Response<Body>) {
     if version == Version::HTTP_11 && app.is_draining() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -56,8 +56,8 @@ pub(crate) async fn handle(app: Arc<App>, call: &str, body: Body) -> Response<Bo
     grpc_success(stream::iter([message]))
 }
 
-/// Streams whether any replica is needed, immediately and after every change, until the node stops or loses its
-/// majority.
+/// Streams KEDA `IsActive` messages that report whether the model needs any replica. One message is sent immediately
+/// and another after every change, until the node drains or loses its Raft majority.
 fn stream_is_active(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
     stream::unfold((app, pool, None), async |(app, pool, last_sent)| {
         while !app.is_draining() && app.limit_status.is_confirmed() {

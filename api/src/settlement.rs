@@ -50,10 +50,11 @@ pub(crate) enum CallEnding {
 pub(crate) enum InterruptSource {
     /// The upstream, which has stopped working on the call.
     Upstream,
-    /// The gateway, because of an upstream problem. The upstream may take a moment to notice, so the reservation is
-    /// kept for that time.
+    /// The gateway canceled the call because of an upstream problem. The upstream may take a moment to notice, so the
+    /// reserved capacity is released only after a grace period.
     Gateway,
-    /// The gateway, because the client disconnected. The reservation is kept as for `Gateway`.
+    /// The gateway canceled the call because the client disconnected. The upstream may take a moment to notice, so the
+    /// reserved capacity is released only after a grace period.
     Client,
 }
 
@@ -67,11 +68,13 @@ impl InterruptSource {
     }
 }
 
-/// The pool whose typical usage is updated when a call completes.
+/// Updates a pool's typical token usage with the actual usage of a completed call, which improves the estimates for
+/// later requests.
 #[derive(Debug)]
 pub(crate) struct UsageLearner {
     pub(crate) pool: Arc<Pool>,
-    /// The number of choices requested, or `None` if the client set a cap that is small enough to reserve in full.
+    /// The number of choices requested, used to compute the output per choice. `None` if the output must not affect the
+    /// pool's typical output, because the call's cap is small enough to reserve in full.
     pub(crate) choices: Option<u64>,
 }
 
@@ -96,27 +99,30 @@ pub(crate) struct CallTerms {
     pub(crate) price: Price,
     /// The call's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
-    /// Whether items without a price cost the conservative rates.
+    /// Whether usage that has no listed price is charged at conservative fallback rates.
     pub(crate) is_conservative: bool,
-    /// The endpoint type, unless it is chat or embeddings. `usage_estimate` is set if the call's size is known from its
-    /// request.
+    /// The endpoint type, such as image generation or audio, or `None` for chat and embeddings. For types whose size is
+    /// known from the request, `usage_estimate` is also set.
     pub(crate) kind: Option<&'static EndpointKind>,
     pub(crate) usage_estimate: Option<Box<UsageEstimate>>,
     /// The cell that receives the call's usage if the response completes.
     pub(crate) usage_cell: Option<UsageCell>,
-    /// Whether the cloud processes the call in one region and the price has a regional surcharge. Cloud responses do
-    /// not report this.
+    /// Whether a regional surcharge applies because the cloud provider processes the call in a single region. It is
+    /// determined in advance because the provider's response does not report it.
     pub(crate) in_region: bool,
-    /// The cost of writing a token to the provider's cache. See [`Price::charge`].
+    /// The cost of writing a token to the provider's prompt cache, as a percentage of the input price: `[short-lived
+    /// cache, cache of an hour or longer]`. See [`Price::charge`].
     pub(crate) cache_write_percent: [u64; 2],
     /// The percentage at which rate limits count a cached token, or `None` in clusters where rate limits count the same
     /// tokens as quotas.
     pub(crate) cached_percent: Option<u8>,
-    /// The cost that is charged instead of the expected cost if the call's outcome is unknown.
+    /// The worst-case cost in nano-USD, which is charged instead of the expected cost if the call's outcome is unknown.
+    /// It is set only for requests in a session, whose budget must never be exceeded.
     pub(crate) worst_nano_usd: Option<u64>,
-    /// The pool that updates its typical usage from this call.
+    /// Updates the pool's typical token usage when this call completes, or `None` if the call must not affect it.
     pub(crate) learner: Option<UsageLearner>,
-    /// The permit to test a target that has become unresponsive.
+    /// The permit that lets this call test whether an unresponsive target has recovered, or `None` for an ordinary
+    /// call.
     pub(crate) trial: Option<Arc<TrialPermit>>,
     /// The guardrail matches, or `None` if guardrails do not screen the call.
     pub(crate) findings: Option<Box<CallFindings>>,
@@ -138,7 +144,8 @@ impl CallTerms {
     }
 }
 
-/// A cell for a response's usage and the provider's cache write cost, which is filled once they are known.
+/// A shared cell that is filled when a response completes. It receives the response's usage, and the cost of writing to
+/// the provider's short- and long-lived prompt cache as percentages of the input price.
 pub(crate) type UsageCell = Arc<OnceLock<(Usage, [u64; 2])>>;
 
 /// A running upstream call.
@@ -162,13 +169,16 @@ pub(crate) struct Call {
     is_last: bool,
     wait: Duration,
     started_us: u64,
-    /// The most recent bytes of a response that was bought from a supplier.
+    /// The last few bytes of a response from a marketplace supplier. They are kept to detect a preemption marker that
+    /// is split across two chunks.
     response_tail: Vec<u8>,
     /// The provider's own ID for the request.
     provider_request_id: Option<Arc<str>>,
-    /// Whether every build in the cluster can read journal records that include pricing terms.
+    /// Whether every node in the cluster runs a release that can read billing details in usage journal records, so that
+    /// they may be written.
     records_terms: bool,
-    /// Whether every build of the cluster reads version 9 of the journal.
+    /// Whether every node in the cluster can read version 9 of the usage journal format. If not, billing details are
+    /// written in the previous release's form.
     records_all_terms: bool,
     /// Whether the supplier charges nothing for the call.
     is_free: bool,
@@ -216,7 +226,7 @@ impl Call {
         }
     }
 
-    /// Returns the gate that the request must pass before it is sent.
+    /// Returns the call's `SendGate`, which checks at the last moment that the request may still be sent upstream.
     pub(crate) fn gate(&self) -> SendGate {
         self.gate.clone()
     }
@@ -227,7 +237,8 @@ impl Call {
         self.terms.trace.iter_mut().for_each(CallTrace::mark_responded);
     }
 
-    /// Records that the client's request continues after this call.
+    /// Records that this call is not the request's final attempt, so that its result is not counted as the request's
+    /// outcome in the metrics.
     pub(crate) fn mark_not_final(&mut self) {
         self.is_last = false;
     }
@@ -245,7 +256,8 @@ impl Call {
         }
     }
 
-    /// Returns the usage of a call to an endpoint type, given what its response reported.
+    /// Returns the usage to charge for a call whose size is known from its request, such as an image or audio call. It
+    /// combines the estimate with the usage that the response `reported`.
     pub(crate) fn endpoint_usage(&self, reported: &ReportedUsage) -> Usage {
         let price = &self.terms.price;
         let used = |measure: &UsageEstimate| {
@@ -269,14 +281,15 @@ impl Call {
         usage.clamp_to_plausible(self.terms.prompt_tokens, self.terms.used_max)
     }
 
-    /// Compares the gateway's own input token count with the upstream's count.
+    /// Records in the metrics how closely the gateway's own input token count matches the count that the upstream
+    /// reported.
     pub(crate) fn compare_token_counts(&self, seen: &ResponseSummary) {
         if let Some(usage) = &seen.usage {
             self.metrics.token_accuracy.record(seen.output_meter.tokenizer(), self.terms.prompt_tokens, usage.prompt);
         }
     }
 
-    /// Returns whether the request passed the gate.
+    /// Returns the status of the call's send gate, which shows whether the request was sent upstream and, if not, why.
     pub(crate) fn gate_status(&self) -> GateStatus {
         self.gate.lock().status
     }
@@ -314,7 +327,7 @@ impl Call {
         self.terms.trial.is_some() || self.gate.lock().probe.is_some()
     }
 
-    /// Takes back the probe of a call that was never sent.
+    /// Takes the circuit breaker probe from a call that was never sent, so that the next attempt can use it.
     pub(crate) fn take_probe(&self) -> Option<Probe> {
         self.gate.lock().probe.take()
     }
@@ -431,7 +444,8 @@ fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &CallEn
     trace.end(model, attributes, is_stream, is_error);
 }
 
-/// Returns what the call's outcome implies about its target's health, or `None` if the target was never tried.
+/// Classifies a call's outcome for the target's circuit breaker and health statistics. Returns `None` if the outcome
+/// implies nothing about the target, e.g. because the request was never sent.
 fn call_end(passed: GateStatus, ending: &CallEnding, target: &Target) -> Option<CallEnd> {
     Some(match (passed, ending) {
         // The connection could not be established.

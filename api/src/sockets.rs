@@ -99,7 +99,8 @@ struct Handshake {
     handover: Handover,
 }
 
-/// The client of a socket, with the details needed to make requests on its behalf.
+/// The headers, URI and client address from a WebSocket handshake, which are used to build the pipeline requests for
+/// that socket.
 #[derive(Clone)]
 struct SocketContext {
     app: Arc<App>,
@@ -151,7 +152,8 @@ impl Handshake {
         })
     }
 
-    /// Accepts the handshake with these headers. `serve` receives the socket once the upgrade completes.
+    /// Returns the 101 response that accepts the WebSocket handshake, including `headers`. `serve` is called with the
+    /// socket once the upgrade completes.
     fn accept<F>(
         self,
         group: RouteGroup,
@@ -221,7 +223,8 @@ impl SocketContext {
         credential::authenticate(&self.app.identity, &self.headers, &self.uri, group, self.client).await
     }
 
-    /// Returns the error if the socket's API key is known to be no longer valid.
+    /// Authenticates the socket's API key again, and returns the error if the key is no longer valid. Temporary errors
+    /// are ignored.
     async fn invalid_key_error(&self, group: RouteGroup) -> Option<Error> {
         self.authenticate(group).await.err().filter(|error| error.retry_after().is_none())
     }

@@ -25,9 +25,10 @@ use std::task::{Context, Poll, ready};
 use store::usage::RequestId;
 use tokio::time::{Instant, Sleep};
 
-/// A future that serves a request and may start the response before the upstream responds.
+/// A future that serves a request. If a streaming client waits too long for the upstream, it resolves early to a
+/// response that sends keepalive pings until the real response arrives.
 pub(crate) struct KeepaliveFuture {
-    /// The waiting client, or `None` once there is a response.
+    /// The state of the request that is being served, or `None` once this future has returned a response.
     waiting: Option<WaitingClient>,
     called: CalledFlag,
 }
@@ -93,7 +94,8 @@ impl WaitingClient {
 
 /// The body of a response that started before the upstream responded.
 enum KeepaliveBody {
-    /// The upstream has not responded yet.
+    /// The upstream has not responded yet, so the client receives pings. `is_new` is true until the first ping has been
+    /// sent.
     Waiting { waiting: WaitingClient, is_new: bool },
     /// The response is a stream, which is forwarded.
     Stream(Body),

@@ -45,7 +45,7 @@ impl TargetPrices {
         prices.max_by_key(|price| (price.charge(&sample, [100; 2]).cost_nano_usd, price.is_known())).cloned()
     }
 
-    /// Returns an unset price, if any target has one.
+    /// Returns the unknown price of the first target that has no price, or `None` if every target has a price.
     pub(crate) fn unset_price(&self) -> Option<&Price> {
         self.0.iter().map(|(_, price)| price).find(|price| !price.is_known())
     }

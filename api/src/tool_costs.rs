@@ -9,10 +9,11 @@ use engine::price_lookup::{explicit_secondary_price, secondary_list_price};
 use engine::routing::Pool;
 use gateway_config::prices::{BillingTerms, Price};
 
-/// The input tokens that are reserved for the result of each call.
+/// The input tokens to reserve for the result of each call to a provider-run tool, such as a web search.
 const RESULT_TOKENS: u64 = 10_000;
 
-/// The output tokens that are reserved for an advisor without `max_tokens`.
+/// The output tokens to reserve for a call to Anthropic's advisor tool, which consults a second model, if the tool sets
+/// no `max_tokens`.
 const ADVISOR_OUTPUT_TOKENS: u64 = 8_192;
 
 /// The text tokens that are reserved for the prompt of each generated image.
@@ -35,11 +36,12 @@ struct PricedTool {
     tool: ProviderTool,
     /// The explicit or imported price of the model that the tool calls.
     own_price: Option<Price>,
-    /// The reservation for one call.
+    /// The amount to reserve for one call of the tool, in nano-USD.
     call_nano_usd: u64,
 }
 
-/// Returns the endpoint type whose prices apply to a sub-call of `tool`.
+/// Returns the endpoint type whose prices apply to the model that `tool` calls: the image endpoint type for image
+/// generation, and `None` for other tools.
 pub(crate) fn endpoint_kind(tool: Option<ToolKind>) -> Option<&'static EndpointKind> {
     KINDS.iter().copied().find(|kind| tool == Some(ToolKind::ImageGeneration) && kind.unit == Unit::Image)
 }
@@ -53,7 +55,8 @@ fn tool_model(tool: &ProviderTool) -> Option<&str> {
 }
 
 impl ToolCosts {
-    /// Prices one call of each tool. `price` is the price of the model in `pool`.
+    /// Computes the amount to reserve for one call of each of the request's provider-run tools. `price` is the price of
+    /// the requested model in `pool`.
     pub(crate) fn new(
         app: &App,
         (tools, has_shared_cap): (Vec<ProviderTool>, bool),
@@ -83,7 +86,8 @@ impl ToolCosts {
         costs
     }
 
-    /// Returns the most that `calls` calls of a tool are expected to use of the tool's own model.
+    /// Returns the highest expected usage of the separate model behind `tool` over `calls` calls. Returns `None` unless
+    /// the tool runs such a model, as image generation and the advisor do.
     fn model_usage(&self, tool: &ProviderTool, calls: u32) -> Option<Usage> {
         let times = |tokens: u64| tokens.saturating_mul(calls.into());
         match tool.kind? {
@@ -111,13 +115,15 @@ impl ToolCosts {
         self.tools.iter().filter(|priced| priced.tool.supports_cap && priced.call_nano_usd > 0)
     }
 
-    /// Returns the cap that a request starts with, or `None` if no tool needs one.
+    /// Returns the initial limit on the request's provider-run tool calls, using `default` for tools that the client
+    /// did not limit. Returns `None` if no tool with a cost supports a limit.
     pub(crate) fn initial_cap(&self, default: u32) -> Option<ToolCap> {
         let maximum = self.capped_tools().map(|priced| priced.tool.client_cap.unwrap_or(default)).max()?;
         Some(ToolCap { default, max: maximum })
     }
 
-    /// Returns the reservation for the tools whose calls `cap` limits.
+    /// Returns the amount to reserve, in nano-USD, for the tools that support a call limit, assuming that they make as
+    /// many calls as `cap` allows.
     pub(crate) fn capped_nano_usd(&self, cap: ToolCap) -> u64 {
         let costs = self
             .capped_tools()
@@ -131,7 +137,8 @@ impl ToolCosts {
         uncapped.map(|priced| priced.call_nano_usd).reduce(u64::saturating_add)
     }
 
-    /// Returns the name of a tool that a session may use only if its key sets `session_reserve_usd`.
+    /// Returns the name of the first tool whose cost cannot be estimated in advance. A session with a budget may use
+    /// such a tool only if its API key sets `session_reserve_usd`.
     pub(crate) fn needs_session_reserve(&self) -> Option<&str> {
         let exempt = ["advisor", "shell", "x_search", "video_read", "mcp_servers"];
         let mut names = self.tools.iter().map(|priced| priced.tool.name.as_str());
@@ -142,13 +149,14 @@ impl ToolCosts {
         self.tools.iter().filter(|priced| priced.tool.kind == Some(kind)).max_by_key(|priced| priced.call_nano_usd)
     }
 
-    /// Returns the explicit or imported price of the model behind a sub-call.
+    /// Returns the explicitly set or imported price of the separate model that a provider-run tool used for `call`, if
+    /// there is such a price.
     pub(crate) fn own_price(&self, call: &SubCall) -> Option<Price> {
         self.find(call.tool?)?.own_price.clone()
     }
 
-    /// Counts one call of the most expensive tool, for a request that the provider received and whose response was
-    /// lost.
+    /// Adds one call of the request's most expensive tool to `usage`. This is the estimate for a request that the
+    /// provider received but whose response was lost.
     pub(crate) fn assume_one_call(&self, usage: &mut Usage) {
         let billed = self.tools.iter().filter_map(|priced| Some((priced.call_nano_usd, priced.tool.kind?)));
         if let Some((_, kind)) = billed.max_by_key(|(nano_usd, _)| *nano_usd) {
@@ -156,7 +164,8 @@ impl ToolCosts {
         }
     }
 
-    /// Counts one search for each search tool that a stream reports only at its end, for a stream that was interrupted.
+    /// Ensures that `usage` counts at least one call for each search tool that has no call limit. This is the estimate
+    /// for an interrupted stream, because such searches are reported only at the stream's end.
     pub(crate) fn assume_unannounced_searches(&self, usage: &mut Usage) {
         let uncapped =
             self.tools.iter().filter(|priced| !priced.tool.supports_cap).filter_map(|priced| priced.tool.kind);
@@ -166,8 +175,8 @@ impl ToolCosts {
         }
     }
 
-    /// Adds the details of executed tools that only the request specifies. A model whose tokens the response omits is
-    /// charged its reservation.
+    /// Completes the tool usage in `usage` with billing details that only the request specifies, such as the container
+    /// size and the tool's model. If the response omits the tokens of a tool's model, the reserved estimate is charged.
     pub(crate) fn complete(&self, usage: &mut Usage) {
         let container_gb = self.find(ToolKind::CodeExecution).and_then(|priced| priced.tool.container_gb);
         usage.hosted.code_runs = usage.hosted.code_runs.saturating_mul(container_gb.unwrap_or(1));

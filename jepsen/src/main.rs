@@ -160,8 +160,8 @@ fn run(args: RunArgs) -> anyhow::Result<Verdict> {
     Ok(verdict)
 }
 
-/// Moves the harness into a private network namespace if that is requested and possible. In automatic mode, returns the
-/// reason for falling back to proxies.
+/// Moves the harness into a private network namespace if that is requested and possible. If automatic mode falls back
+/// to TCP proxies, returns the name of the skipped feature (`namespaces`) and the reason, for the report.
 ///
 /// # Errors
 /// Returns an error if namespaces were explicitly requested and are unavailable.
@@ -174,7 +174,8 @@ fn set_up_network(choice: fabric::FabricKind) -> anyhow::Result<Option<(String, 
     Ok(Some(("namespaces".to_owned(), format!("{reason}; TCP proxies instead"))))
 }
 
-/// Runs the sabotaged gateways one after another. The verdict is valid if every run had the expected result.
+/// Runs the self-tests, which check that the harness detects deliberately broken gateways. Returns `Verdict::Valid`
+/// only if every self-test had its expected result.
 fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
     let skipped = set_up_network(args.fabric)?;
     let bin_dir = bin_dir(args.bin_dir)?;
@@ -221,7 +222,8 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
     Ok(all)
 }
 
-/// Runs a plan and cleans up afterward, even if the run is interrupted.
+/// Executes the test run that `plan` describes and returns its verdict. Kills the child processes and removes their
+/// data afterward, even if the run is interrupted.
 fn drive(plan: &run::Plan) -> anyhow::Result<Verdict> {
     // A self-test drives several plans; only the first installs the provider.
     let _ = rustls::crypto::ring::default_provider().install_default();

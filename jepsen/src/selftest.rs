@@ -3,24 +3,26 @@
 //! The checker for the broken guarantee must detect each defect. The same build without a defect must pass. For a
 //! defect that no run of real processes can expose, the self-test names the test that covers it.
 
-/// The way in which a sabotage is detected.
+/// How the self-test expects a sabotage (a deliberate defect in the gateway) to be detected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Detection {
-    /// A run detects the sabotage through an invalid finding of a specific checker.
+    /// The defect is detected by a harness run with these settings, in which `checker` must report a violation.
     Run {
         nodes: u64,
         time_s: u64,
         seed: u64,
         workload: &'static str,
         nemesis: &'static str,
-        /// The name prefix of the expected finding.
+        /// The prefix of the name of the checker that must report the violation. An empty prefix matches any checker.
         checker: &'static str,
     },
-    /// Only the named test in the ledger crate detects the sabotage.
+    /// No harness run can expose the defect. The value is the name of the test in the ledger crate that detects it
+    /// instead.
     Test(&'static str),
 }
 
-/// A deliberate defect, identified by its name in the test build.
+/// A deliberate defect that the test build of the gateway can enable by name. The self-test uses it to prove that the
+/// checkers detect real bugs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sabotage {
     pub(crate) name: &'static str,
@@ -40,7 +42,8 @@ const fn run(
     Detection::Run { nodes, time_s, seed: 6, workload, nemesis, checker }
 }
 
-/// All sabotages. In a self-test, every node's boot clock has a different offset, as on separate machines.
+/// All deliberate defects that the self-test covers. Self-test runs give each node's boot clock a different offset, as
+/// separate machines would have.
 pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: NO_SABOTAGE,
@@ -124,8 +127,9 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
 ];
 
-/// Returns whether a run had the expected result, and a description of the result. `invalid` lists the run's safety
-/// violations and missed timing bounds.
+/// Returns whether a self-test run had the expected result, and a description of that result. `invalid` lists the
+/// checkers that reported a safety violation or a missed timing bound. One of them must start with `checker`, or the
+/// list must be empty for the run without a defect.
 pub(crate) fn evaluate(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
     let named = invalid.iter().find(|name| name.starts_with(checker));
     let is_expected = match sabotage.name {

@@ -34,11 +34,12 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum time that a stopping node waits for its database. Unwritten records remain in the journal.
+/// The timeout for each shutdown step that waits for the database or the trace collector. Usage records that are not
+/// written in time remain in the local journal.
 const DATABASE_WAIT: Duration = Duration::from_secs(5);
 
-/// The maximum time that the leadership transfer can take: 20 round trips at the largest supported distance (150 ms).
-/// After that, the other nodes hold an election.
+/// The timeout for transferring Raft leadership during shutdown. It allows 20 round trips at the highest supported
+/// latency between nodes (150 ms). If the transfer times out, the other nodes elect a new leader.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An assembled node that does not accept requests yet.
@@ -46,7 +47,7 @@ pub(crate) struct Node {
     app: Arc<App>,
     admin: Admin,
     batches: Batches,
-    /// The authentication for the console.
+    /// The cookie-based authentication for the web console.
     cookie_auth: CookieAuth,
     group: Group<Replica>,
     identity: Identity,
@@ -151,17 +152,18 @@ impl Node {
         })
     }
 
-    /// Returns the handle through which operators make changes.
+    /// Returns a handle to the node's admin service, which applies operator changes such as a reloaded configuration.
     pub(crate) fn admin(&self) -> Admin {
         self.admin.clone()
     }
 
-    /// Returns the key store.
+    /// Returns the identity service, which stores API keys, users and teams.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Starts accepting requests. HTTP/1.1 requests are served on `cores`.
+    /// Starts the background jobs and the HTTP server, and returns the running node. HTTP/1.1 connections are served by
+    /// the per-core threads in `cores`.
     ///
     /// # Errors
     ///
@@ -225,7 +227,8 @@ impl RunningNode {
         self.address
     }
 
-    /// Waits until the node cannot continue, and returns the reason.
+    /// Waits for a fatal error, such as a failed HTTP listener, a panic in a critical job or the loss of Raft
+    /// membership. Returns a message that describes the error.
     pub(crate) async fn wait_for_failure(&mut self) -> String {
         let mut fatal = self.group.watch_fatal_error();
         tokio::select! {
@@ -298,7 +301,8 @@ impl RunningNode {
     }
 }
 
-/// Installs the encryption keys and re-encrypts the settings files with the current key.
+/// Loads the configured encryption keys for the whole process, and re-encrypts the settings files in the data directory
+/// with the current key.
 fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::Result<()> {
     gateway_config::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
     for name in admin::SETTING_FILES {
@@ -308,7 +312,8 @@ fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::R
     Ok(())
 }
 
-/// Opens the key store. Fails if its database is the destination of an unfinished move.
+/// Starts the identity service, which stores API keys, users and teams. Fails if `gateway database move` has not
+/// finished copying data into the configured database.
 async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Jobs) -> anyhow::Result<Identity> {
     let database_url = database_address(api, data.path()).map_err(anyhow::Error::msg)?;
     let identity = Identity::start(identity::Options {

@@ -66,7 +66,8 @@ enum ConfigSubcommand {
     Check(FileArgs),
 }
 
-/// The inputs for running a node: a validated configuration, the locked data directory and any dev mode additions.
+/// The inputs for running a node: a validated configuration, the locked data directory and, in dev mode, the startup
+/// banner.
 struct Plan {
     config: Config,
     data: DataDir,

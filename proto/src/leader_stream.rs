@@ -34,7 +34,7 @@ impl TryFrom<peer::Contact> for NodeMessage {
 
     fn try_from(contact: peer::Contact) -> Result<Self, DecodeError> {
         Ok(Self {
-            lease_id: required(contact.who, "who made contact")?.into(),
+            lease_id: required(contact.who, "the node that made contact")?.into(),
             number: contact.number,
             sent_at: BootTime(contact.sent_us),
             windows: Windows { day: contact.day, month: contact.month, quarter: contact.quarter },
@@ -118,7 +118,10 @@ impl TryFrom<peer::LeaseRequest> for LeaseRequest {
     type Error = DecodeError;
 
     fn try_from(request: peer::LeaseRequest) -> Result<Self, DecodeError> {
-        Ok(Self { pool: PoolId(request.pool), amounts: required(request.amounts, "the amounts of a wish")?.into() })
+        Ok(Self {
+            pool: PoolId(request.pool),
+            amounts: required(request.amounts, "the amounts of a slice request")?.into(),
+        })
     }
 }
 
@@ -146,7 +149,7 @@ impl TryFrom<peer::Reply> for Reply {
             term: reply.term,
             index: reply.index,
             stamp: Stamp(reply.stamp_us),
-            lease_id: required(reply.who, "whom a reply is for")?.into(),
+            lease_id: required(reply.who, "the recipient of a reply")?.into(),
             in_reply_to: reply.answers_to.map(|original| (original.number, BootTime(original.sent_us))),
             pools: reply.pools.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             decisions: reply.decisions.into_iter().map(decode_decision).collect::<Result<_, _>>()?,
@@ -233,8 +236,8 @@ fn decode_decision(decision: peer::LeaderDecision) -> Result<(u64, LeaderDecisio
         },
         peer::leader_decision::Decision::Refused(rejection) => LeaderDecision::Rejected {
             dimension: rejection.dimension().try_into()?,
-            scope: required(rejection.scope, "whose limit refused")?.try_into()?,
-            retry: required(rejection.retry, "when to come back")?.try_into()?,
+            scope: required(rejection.scope, "the scope of the limit that rejected the request")?.try_into()?,
+            retry: required(rejection.retry, "the retry time of a rejection")?.try_into()?,
             retry_us: rejection.retry_us,
         },
     };

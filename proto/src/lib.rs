@@ -44,7 +44,8 @@ pub fn encode(entry: &ledger::entry::Entry) -> Vec<u8> {
     bytes
 }
 
-/// Returns the number of bytes that an operation adds to an encoded entry.
+/// Returns the number of bytes that `op` takes up in an encoded log entry, including its protobuf tag and length
+/// prefix.
 pub fn encoded_len(op: &ledger::entry::Op) -> usize {
     let length = pb::Op::from(op).encoded_len();
     1 + prost::length_delimiter_len(length) + length

@@ -70,14 +70,16 @@ fn encode_quota(kind: QuotaKind, limit: QuotaLimit) -> pb::Quota {
     pb::Quota { kind: pb::QuotaKind::from(kind).into(), most: limit.most, soft: limit.soft }
 }
 
-/// Protobuf numbers the quota kinds in the same order as the ledger, but starting at 1.
+/// Converts a ledger quota kind to its protobuf enum value. Both use the same order, but the protobuf numbers start at
+/// 1.
 impl From<QuotaKind> for pb::QuotaKind {
     fn from(kind: QuotaKind) -> Self {
         Self::try_from(i32::from(kind.number()) + 1).unwrap_or_default()
     }
 }
 
-/// Decodes a quota kind. An unrecognized value was written by a newer version.
+/// Converts a protobuf enum value to a `QuotaKind`. Returns `DecodeError::UnknownEvent` for an unrecognized value,
+/// which a newer gateway version must have written.
 pub(crate) fn decode_quota_kind(kind: i32) -> Result<QuotaKind, DecodeError> {
     let number = usize::try_from(kind).map_err(|_| DecodeError::UnknownEvent)?;
     let index = number.checked_sub(1).ok_or_else(|| malformed("a quota's kind is missing"))?;
@@ -94,7 +96,8 @@ impl From<DegradedMode> for pb::DegradedMode {
     }
 }
 
-/// Decodes a degraded mode. An unrecognized value was written by a newer version.
+/// Converts a protobuf enum value to a `DegradedMode`. Returns `DecodeError::UnknownEvent` for an unrecognized value,
+/// which a newer gateway version must have written.
 pub(crate) fn decode_degraded_mode(mode: i32) -> Result<DegradedMode, DecodeError> {
     match pb::DegradedMode::try_from(mode).map_err(|_| DecodeError::UnknownEvent)? {
         pb::DegradedMode::Unspecified => Err(malformed("a degraded mode is missing")),

@@ -211,10 +211,10 @@ impl TryFrom<pb::Op> for Op {
             Kind::RemovePool(op) => Op::RemovePool { name: op.name.into() },
             Kind::NodeUp(op) => Op::NodeUp { node: NodeId(op.node), boot_id: op.boot_id.into(), life: op.life },
             Kind::Contact(op) => Op::Contact {
-                who: required(op.who, "who made contact")?.into(),
+                who: required(op.who, "the node that made contact")?.into(),
                 report: required(op.report, "the report of a contact")?.into(),
             },
-            Kind::Expire(op) => Op::Expire { who: required(op.who, "who expires")?.into() },
+            Kind::Expire(op) => Op::Expire { who: required(op.who, "the node whose lease expires")?.into() },
             Kind::FreeLost(pb::FreeLost {}) => Op::FreeLost,
             Kind::Grant(op) => Op::Grant {
                 who: required(op.who, "the holder of a grant")?.into(),
@@ -328,7 +328,7 @@ impl TryFrom<pb::Op> for Op {
                 by: op.by.into(),
             },
             Kind::Exhausted(op) => Op::Exhausted {
-                scope: required(op.scope, "whose quota is exhausted")?.try_into()?,
+                scope: required(op.scope, "the scope of the exhausted quota")?.try_into()?,
                 kind: decode_quota_kind(op.kind)?,
             },
             Kind::SetFirewall(op) => {

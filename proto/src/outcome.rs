@@ -41,8 +41,8 @@ impl TryFrom<peer::Outcome> for Outcome {
             Kind::Short(_) => Self::Short,
             Kind::Refused(rejection) => Self::Refused {
                 dimension: rejection.dimension().try_into()?,
-                scope: required(rejection.scope, "whose limit refused")?.try_into()?,
-                retry: required(rejection.retry, "when to come back")?.try_into()?,
+                scope: required(rejection.scope, "the scope of the limit that rejected the request")?.try_into()?,
+                retry: required(rejection.retry, "the retry time of a rejection")?.try_into()?,
             },
             Kind::Nothing(_) => Self::Nothing,
         })
@@ -103,8 +103,8 @@ impl From<Dimension> for peer::Dimension {
     }
 }
 
-/// The quota dimensions, indexed by quota kind number. Their protobuf values are not contiguous, because two other
-/// limits lie between them.
+/// The protobuf `Dimension` for each `QuotaKind`, indexed by `QuotaKind::number`. A table is needed because the
+/// protobuf values are not contiguous: two non-quota dimensions are numbered in between.
 const QUOTA_DIMENSIONS: [peer::Dimension; QuotaKind::ALL.len()] = [
     peer::Dimension::TokensPerDay,
     peer::Dimension::TokensPerMonth,

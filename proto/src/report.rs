@@ -50,7 +50,8 @@ impl From<pb::CallerAmounts> for CallerAmounts {
     }
 }
 
-/// Encodes caller amounts, using the plain token field if there are only tokens.
+/// Encodes `amounts` as the values of two protobuf fields. Returns `(token count, None)` if only tokens are set, which
+/// older nodes can read, and `(0, Some(all amounts))` otherwise.
 ///
 /// Nodes of earlier releases support only tokens, and receive no other amounts in a cluster that includes such nodes.
 pub(crate) fn encode_caller_amounts(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {

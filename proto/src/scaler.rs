@@ -26,14 +26,14 @@ struct IsActiveResponse {
     result: bool,
 }
 
-/// KEDA's `GetMetricSpecResponse` and `GetMetricsResponse` messages.
+/// The message for both KEDA's `GetMetricSpecResponse` and its `GetMetricsResponse`, which have the same wire format.
 #[derive(Message)]
 struct Metrics {
     #[prost(message, repeated, tag = "1")]
     metrics: Vec<Metric>,
 }
 
-/// KEDA's `MetricSpec` and `MetricValue` messages.
+/// The message for both KEDA's `MetricSpec` and its `MetricValue`, which have the same wire format.
 #[derive(Message)]
 struct Metric {
     #[prost(string, tag = "1")]
@@ -58,12 +58,12 @@ pub fn decode_metadata(frame: &[u8], is_metrics_request: bool) -> Option<BTreeMa
     object.map(|object| object.metadata)
 }
 
-/// Encodes the response to `IsActive`.
+/// Encodes the response to KEDA's `IsActive` call as a gRPC frame.
 pub fn encode_is_active(result: bool) -> Vec<u8> {
     encode_frame(&IsActiveResponse { result })
 }
 
-/// Encodes the response to `GetMetricSpec` or `GetMetrics`.
+/// Encodes the response to KEDA's `GetMetricSpec` or `GetMetrics` call as a gRPC frame that contains one metric.
 pub fn encode_metric(name: &str, value: u32) -> Vec<u8> {
     encode_frame(&Metrics {
         metrics: vec![Metric { name: name.to_owned(), value: value.into(), fraction: value.into() }],

@@ -55,7 +55,7 @@ impl TryFrom<Change> for TimeRuleChange {
                 rules: report.rules.into_iter().map(Into::into).collect(),
             },
             Change::Hold(held) => Self::Hold {
-                of: required(held.of, "whose values are held")?.try_into()?,
+                of: required(held.of, "the subject of the held values")?.try_into()?,
                 kinds: held.kinds.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
                 keep: held.keep,
                 limits: held.limits.map(TenantLimits::try_from).transpose()?,

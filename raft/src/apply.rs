@@ -24,7 +24,8 @@ struct State {
     members: StoredMembership,
 }
 
-/// A handle to the state machine that is shared between openraft and readers.
+/// The adapter through which openraft applies committed entries to the state machine and manages its snapshots. Clones
+/// share the state machine, so other code can read it.
 #[derive(Clone, Debug)]
 pub(crate) struct Applier {
     state: Arc<RwLock<State>>,
@@ -45,7 +46,7 @@ impl Applier {
         read(&*self.state.read().unwrap_or_else(PoisonError::into_inner).machine)
     }
 
-    /// Returns the snapshot directory.
+    /// Returns the handle to the snapshot files on disk.
     pub(crate) fn snapshots(&self) -> &Snapshots {
         &self.snapshots
     }
@@ -102,7 +103,7 @@ impl Applier {
         io::Error::other(self.fault.raise(format!("{doing} failed: {error}")))
     }
 
-    /// Encodes the current state and writes it to disk.
+    /// Takes a snapshot of the current state, writes it to disk and returns it.
     fn take_snapshot(&self) -> io::Result<Snapshot> {
         let taken = self.capture()?;
         let written = self.snapshots.write(&taken.meta, &taken.snapshot);

@@ -24,7 +24,8 @@ const VERSION_WITH_FILES: u32 = 2;
 pub struct Backup {
     pub(crate) cluster_id: [u8; 16],
     pub(crate) snapshot: Snapshot,
-    /// Additional files that the cluster needs but that are not in the log. The caller defines what their names mean.
+    /// Additional files to back up, keyed by name, for data that the cluster needs but that is not in the Raft log.
+    /// This crate does not interpret the names or the contents.
     pub files: Files,
 }
 
@@ -43,7 +44,7 @@ pub enum BackupError {
     /// This release does not know the format version.
     #[error("the backup has format version {0}, but this release supports only versions up to {VERSION_WITH_FILES}")]
     UnsupportedVersion(u32),
-    /// One of the additional files is corrupt.
+    /// One of the additional files in the backup (see `Backup::files`) does not match its checksum.
     #[error("a file in the backup does not match its checksum")]
     CorruptFile,
     /// The snapshot cannot be decoded.
@@ -134,7 +135,8 @@ fn encode_files(files: &Files) -> Vec<u8> {
     bytes
 }
 
-/// Decodes the additional files, and returns them with the remaining bytes.
+/// Decodes the section of a backup that contains the additional files, from the start of `bytes`. Returns the files and
+/// the bytes that follow the section.
 fn decode_files(bytes: &[u8]) -> Result<(Files, &[u8]), BackupError> {
     let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or(BackupError::Truncated)?;
     let mut files = BTreeMap::new();

@@ -11,15 +11,16 @@ use std::path::PathBuf;
 
 use crate::network::TlsFiles;
 
-/// The duration of a lease. It is not configurable, because the ledger's calculations require the same value on every
-/// node.
+/// The duration of a node's lease on limit capacity, in milliseconds. It is not configurable, because the ledger's
+/// calculations require the same value on every node.
 const LEASE_MS: u64 = 2_500;
 
-/// The maximum time for one contact with the leader and one commit in a healthy cluster: two round trips of up to 300
-/// ms. This value only bounds `election_ms_max`, and is not used as a timeout.
+/// The time budget, in milliseconds, for a node to reach the leader and for the leader to commit the lease renewal: two
+/// round trips of up to 300 ms. The value is not a timeout. It is used only to validate that `election_ms_max` lets a
+/// failover finish before leases expire.
 const CONTACT_AND_COMMIT_MS: u64 = 600;
 
-/// The configuration of this crate.
+/// The cluster-related part of the gateway configuration: the `[node]`, `[peer]` and `[cluster]` sections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
@@ -37,13 +38,15 @@ pub struct Config {
 pub struct Node {
     /// The node's ID in the cluster, starting at 1. The ID of a removed node is never reused.
     pub id: u64,
-    /// The directory that contains the log, the snapshots, the journal and the embedded database.
+    /// The directory that contains the Raft log, the snapshots, the usage journal and the embedded database.
     pub data_dir: PathBuf,
-    /// The sources that can change the model configuration.
+    /// Where the served LLM models can be configured: only in the configuration file, or also cluster-wide with admin
+    /// commands.
     pub models: ModelSource,
 }
 
-/// The sources that can change the model configuration.
+/// Where the served LLM models can be configured: only in the configuration file, or also cluster-wide with admin
+/// commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModelSource {
@@ -119,7 +122,8 @@ pub struct Cluster {
     pub election_ms_min: u64,
     /// The maximum election timeout.
     pub election_ms_max: u64,
-    /// The time for which a node keeps queueing requests after its lease expires, before it enters a degraded mode.
+    /// The time, in milliseconds, for which a node keeps queueing requests after its lease from the leader expires.
+    /// After that, the node handles requests according to each model's degraded mode, e.g. by rejecting them.
     pub degraded_after_ms: u64,
     /// The number of log entries between two snapshots.
     pub snapshot_entries: u64,
@@ -176,7 +180,8 @@ impl Config {
         self.cluster.join || !self.cluster.initial_members.is_empty()
     }
 
-    /// Returns the initial members of a new cluster. The list is empty if this node joins an existing cluster.
+    /// Returns the `(node ID, peer address)` of each initial member of a new cluster. The list is empty if this node
+    /// joins an existing cluster.
     pub(crate) fn initial_members(&self) -> Vec<(u64, String)> {
         if self.cluster.join {
             return Vec::new();

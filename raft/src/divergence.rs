@@ -24,8 +24,8 @@ enum Verdict {
     NoMajority { index: u64 },
 }
 
-/// Returns the latest log index for which all the given members have a digest. Returns `None` if there is no such
-/// index, or if their digest formats differ.
+/// Returns the latest log index for which every member in `statuses` has a state digest (hash), so that their states
+/// can be compared. Returns `None` if there is no such index, or if the members use different digest formats.
 pub fn common_digest_index(statuses: &[&MemberStatus]) -> Option<u64> {
     let (first, others) = statuses.split_first()?;
     let shared = first.digests.keys().filter(|index| {
@@ -34,7 +34,8 @@ pub fn common_digest_index(statuses: &[&MemberStatus]) -> Option<u64> {
     shared.max().copied()
 }
 
-/// Compares digests periodically until the node leaves the cluster.
+/// Periodically compares this node's state digest with the other members' digests, and makes this node leave the
+/// cluster if it differs from the majority. Runs until the node leaves or shuts down.
 pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -2,8 +2,8 @@
 
 use tokio::sync::watch;
 
-/// The reason why this node can no longer participate in the cluster. Every component that can detect a fault holds a
-/// clone.
+/// A shared slot for the first fatal error, which makes this node stop participating in the cluster. Every component
+/// that can detect such an error has a clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
     message: watch::Sender<Option<String>>,
@@ -22,7 +22,8 @@ impl Fault {
         }
     }
 
-    /// Makes this node leave the cluster, unless it has already left. Returns the first reason that was recorded.
+    /// Records `message` as the fatal error that makes this node stop participating in the cluster, unless an error is
+    /// already recorded. Returns the first recorded message.
     pub(crate) fn raise(&self, message: impl Into<String>) -> String {
         let message = message.into();
         let mut counts = message.clone();
@@ -45,7 +46,8 @@ impl Fault {
         self.message.borrow().clone()
     }
 
-    /// Returns the recorded fault, if any, as an I/O error, so that later operations fail too.
+    /// Returns an I/O error if a fatal error has been recorded, so that every operation after the first failure also
+    /// fails.
     pub(crate) fn check(&self) -> std::io::Result<()> {
         match self.reason() {
             Some(reason) => Err(std::io::Error::other(reason)),

@@ -51,19 +51,22 @@ use crate::store::{MAX_PAYLOAD_BYTES, Store};
 use crate::types::{NodeId, Payload, TypeConfig};
 use std::net::SocketAddr;
 
-/// The maximum time that a shutdown waits for the last readers of the store. Local; no network is involved.
+/// The maximum time that a shutdown waits for in-progress reads of the local Raft log to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The interval at which a snapshot is requested until it exists. Local; no network is involved.
+/// The interval at which `snapshot_now` repeats its request to openraft until the snapshot exists. openraft ignores the
+/// request while an earlier snapshot is being built.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The timeout for a response from another process at this node's own address.
+/// The timeout for the startup check that queries this node's own registered address to detect another process running
+/// as the same node.
 ///
 /// No round trips have been measured at startup. The value covers the three round trips of a new connection, at up to
 /// 300 ms each. Any startup without such a process might have to wait this long.
 const DUPLICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause before the leader is looked up again. It starts after the failure, so distance cannot affect it.
+/// The delay before `catch_up` tries again after it failed to get the read index from a leader, e.g. during an
+/// election.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A running cluster member and the state machine that it drives. Clones refer to the same member.
@@ -73,8 +76,8 @@ pub struct Group<M> {
     machine: PhantomData<fn() -> M>,
 }
 
-/// A running cluster member with any type of state machine. Clones refer to the same member, which runs until
-/// [`Self::shutdown`] is called, even if all clones are dropped.
+/// A running Raft cluster member. Unlike [`Group`], this type is not generic over the state machine. Clones refer to
+/// the same member, which runs until [`Self::shutdown`] is called, even if all clones are dropped.
 ///
 /// The methods return boxed futures, because an `async fn` would be compiled again, with all of the consensus code, in
 /// every crate that awaits it.
@@ -103,12 +106,14 @@ struct Inner {
     clocks: clocks::Clocks,
     stalls: stalls::Stalls,
     distances: round_trip::Distances,
-    /// Whether the members' ledgers differ and no majority agrees on any of them.
+    /// Whether the last digest comparison found that the members' replicated states differ, with no majority to show
+    /// which state is correct.
     ledgers_differ: AtomicBool,
     jobs: Jobs,
 }
 
-/// The reason why a proposal returned no result. The variants are distinguished by what the caller should do next.
+/// An error from proposing a Raft log entry. Each variant tells the caller whether the entry may have been written and
+/// how to proceed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConsensusError {
     /// This node is not the leader, and nothing was written. The caller should send the proposal to the leader.
@@ -117,10 +122,12 @@ pub enum ConsensusError {
         /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// The entry might be in the log, or might be added later. The outcome can be determined only from the log.
+    /// The outcome of the proposal is unknown: the entry may already be committed or may be committed later. Only
+    /// reading the log can tell.
     #[error("the outcome of the proposal is unknown")]
     Indeterminate,
-    /// Nothing was written, and this process will not write any more entries.
+    /// This node has shut down or left the cluster for the given reason. The entry was not written, and later proposals
+    /// will fail too.
     #[error("this node has left the Raft group: {0}")]
     Stopped(String),
     /// The entry is too large, and nothing was written. The caller should propose smaller entries.
@@ -152,7 +159,7 @@ pub struct Metrics {
     pub purged: Option<u64>,
     /// The number of times that the log has been synced to disk.
     pub fsync_count: u64,
-    /// The total duration of all syncs, in microseconds.
+    /// The total time spent syncing the Raft log to disk, in microseconds.
     pub fsync_sum_us: u64,
 }
 
@@ -280,7 +287,8 @@ impl Participant {
             .with_replaced_clusters(replaced))
     }
 
-    /// Takes this node's place in the cluster and starts its monitors. After an error, the caller must shut it down.
+    /// Completes startup: checks that no other process runs as this node, enables elections, bootstraps a new cluster
+    /// if needed, and starts the monitoring jobs. After an error, the caller must shut down this member.
     async fn enter_cluster(&self, settings: &Settings, state: start::StartState) -> Result<(), StartError> {
         if let Some(error) = self.check_duplicate(settings).await {
             return Err(error);
@@ -401,12 +409,14 @@ impl Participant {
         self.inner.peer_service.credentials.cluster().get()
     }
 
-    /// Returns the clusters that this node's cluster has replaced.
+    /// Returns the ID and status of each earlier cluster that this cluster replaced through a restore or a disaster
+    /// recovery.
     pub fn replaced_clusters(&self) -> Vec<([u8; 16], ReplacementStatus)> {
         self.inner.peer_service.credentials.replaced_clusters().all()
     }
 
-    /// Returns whether a majority has recently confirmed this node's membership.
+    /// Returns whether this node is confirmed as a member by a majority, isolated from the majority, or removed from
+    /// the cluster.
     pub fn contact(&self) -> membership_check::Contact {
         if self.inner.peer_address.is_none() {
             membership_check::Contact::Confirmed
@@ -442,26 +452,28 @@ impl Participant {
         &self.inner.dialer
     }
 
-    /// Connects the peer service to this node's leader loop.
+    /// Registers the inbox of this node's leader loop with the gRPC peer service, so that messages from other nodes
+    /// reach the loop.
     pub(crate) fn attach_leader_inbox(&self, leader_inbox: LeaderInbox) {
         // The inbox is attached only once, when the loop starts.
         let _ = self.inner.peer_service.leader_inbox.set(leader_inbox);
     }
 
-    /// Registers the source of the stored responses that peers can fetch from this node.
+    /// Registers the local store of responses to idempotent requests, so that other nodes can fetch those responses
+    /// from this node.
     pub fn set_response_source(&self, source: Arc<dyn ResponseSource>) {
         // The source is registered only once, at startup.
         let _ = self.inner.peer_service.response_source.set(source);
     }
 
-    /// Registers the settings that other members can exchange with this node.
+    /// Registers this node's store of runtime settings, so that other members can synchronize their settings with it.
     pub fn share_settings(&self, settings: Arc<dyn network::Settings>) {
         // The settings are registered only once, at startup.
         let _ = self.inner.peer_service.settings.set(settings);
     }
 
-    /// Fetches the data that a member stores under `name`, waiting until it is available. Returns `None` if the member
-    /// has no such data.
+    /// Fetches the stored response with the key `name` from the member `node`, waiting until the response is available.
+    /// Returns `None` if that member has no such response.
     ///
     /// # Errors
     /// Returns an error if `node` is not a member or the request fails. In that case, it is unknown whether the node
@@ -540,7 +552,8 @@ impl Participant {
         })
     }
 
-    /// Reads this node's log or snapshots on the blocking thread pool, so that other tasks are not delayed.
+    /// Runs `read` with this node's Raft log and snapshot files on the blocking thread pool, so that the disk I/O does
+    /// not delay async tasks.
     pub(crate) async fn read_storage<T: Send + 'static, E: From<std::io::Error> + Send + 'static>(
         &self,
         read: impl FnOnce(&Store, &Snapshots) -> Result<T, E> + Send + 'static,
@@ -551,7 +564,8 @@ impl Participant {
         tokio::task::spawn_blocking(move || read(&store, &snapshots)).await.map_err(std::io::Error::other)?
     }
 
-    /// Makes this node leave the cluster. The reason is shown to the operator.
+    /// Records a fatal error, which makes this node stop participating in the cluster. `reason` is shown to the
+    /// operator.
     pub fn leave(&self, reason: impl Into<String>) {
         self.inner.fault.raise(reason);
     }

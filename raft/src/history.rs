@@ -44,7 +44,8 @@ pub enum EventPayload {
     Ops(Entry),
 }
 
-/// The ledger at an earlier log index.
+/// The ledger (the replicated cluster state) as it was at an earlier log index, reconstructed from a snapshot and the
+/// log.
 #[derive(Debug)]
 pub struct HistoricalState {
     ledger: Replica,
@@ -58,7 +59,8 @@ impl HistoricalState {
         self.ledger.state()
     }
 
-    /// Returns the digest of the reconstructed state, which every member had at that index.
+    /// Returns the digest (hash) of the reconstructed state. Every member's state had this digest at the same log
+    /// index.
     pub fn digest(&self) -> Digest {
         self.state().digest()
     }
@@ -157,7 +159,8 @@ fn list_members(members: &types::Membership) -> Vec<(NodeId, String, bool)> {
     members.nodes().map(|(&id, node)| (id, node.addr.clone(), voters.contains(&id))).collect()
 }
 
-/// Restores the latest snapshot at or before `index`, and applies the subsequent entries up to and including `index`.
+/// Reconstructs the ledger state at log index `index`. Restores the latest snapshot at or before `index`, and applies
+/// the subsequent entries up to and including `index`.
 fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<HistoricalState, HistoryError> {
     let purged = last_purged_index(store)?;
     let reaches_log = |snapshot: &u64| purged.is_none_or(|purged| *snapshot >= purged);

@@ -6,10 +6,12 @@
 use std::io;
 use std::path::Path;
 
-/// The maximum increment, which leaves room for 2^44 starts.
+/// The maximum random step by which the incarnation number grows at each process start. With this bound, a `u64` lasts
+/// for at least 2^44 starts.
 const STEP_MAX: u64 = 1 << 20;
 
-/// Records a new start in the node's data directory, and returns its incarnation number.
+/// Returns a new incarnation number, which identifies this start of the node's process and is higher than all earlier
+/// ones. Saves the number in `data_dir`.
 ///
 /// The number is stored in decimal in the `starts` file.
 ///
@@ -32,8 +34,8 @@ pub fn next(data_dir: &Path) -> io::Result<u64> {
     Ok(start)
 }
 
-/// Sets the last incarnation number. A restore needs this, because the restored ledger knows of starts that the
-/// directory has not recorded.
+/// Overwrites the last incarnation number (the ID of a process start) in `data_dir`. A restore needs this because the
+/// restored ledger can contain higher numbers than the directory has recorded.
 pub(crate) fn set(data_dir: &Path, starts: u64) -> io::Result<()> {
     crate::disk::write_atomic(&data_dir.join("starts"), &[starts.to_string().as_bytes()])
 }

@@ -14,14 +14,15 @@ pub(crate) const SABOTAGE: &str = "GATEWAYD_SABOTAGE";
 /// The name of the bug that acknowledges writes without calling `sync_data`.
 pub(crate) const SKIP_SYNC: &str = "skip-sync";
 
-/// Returns whether writes are acknowledged before they are durable.
+/// Returns whether the deliberate `skip-sync` bug is enabled, which acknowledges writes before they are durable.
 pub(crate) fn is_sync_skipped() -> bool {
     static IS_SKIPPED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     *IS_SKIPPED.get_or_init(|| std::env::var(SABOTAGE).is_ok_and(|bug| bug == SKIP_SYNC))
 }
 
-/// Returns the lease rules without the disabled rule, if any. `rule-a` to `rule-g`, `rule-k` and `rule-u` disable the
-/// rule with that letter, and `clock-from-zero` disables rule (s).
+/// Returns the ledger's lease safety rules, minus the one that the selected deliberate bug disables. The rules are
+/// identified by letters: the bugs `rule-a` to `rule-g`, `rule-k` and `rule-u` disable the rule with that letter, and
+/// `clock-from-zero` disables rule `s`.
 #[cfg(feature = "sabotage")]
 pub(crate) fn rules() -> Rules {
     if is_enabled("clock-from-zero") {

@@ -32,17 +32,19 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// The maximum number of contacts in one round, which bounds the size of an entry.
+/// The maximum number of `NodeMessage`s that the leader batches into one iteration of its loop. This bounds the size of
+/// the resulting log entry.
 const CONTACTS_MAX: usize = 64;
 
-/// The interval at which the leader checks that only voters own shares of pools. Local; no network is involved.
+/// The interval, in microseconds, at which the leader checks its local state for pool capacity shares that are not
+/// assigned to the current voters. A node serves from its share when it cannot reach a majority.
 const OWNER_CHECK_INTERVAL_US: u64 = 1_000_000;
 
-/// The time for which the loop sleeps when nothing is due. Any message wakes it.
+/// The time for which the leader loop sleeps when no timer is due sooner. An incoming message wakes the loop early.
 const IDLE_SLEEP: Duration = Duration::from_secs(1);
 
-/// The reason why proposed operations returned no outcomes. The variants are distinguished by what the caller should do
-/// next.
+/// An error from proposing ledger operations to the leader. Each variant tells the caller whether the operations may
+/// have been applied and whether to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader, and no operation was applied. The caller should retry with the leader.
@@ -82,7 +84,8 @@ enum Message {
     Ops(Vec<Op>, OutcomeSender),
 }
 
-/// The channel that receives the index of an entry and the outcomes of its operations.
+/// The channel on which the leader loop sends a proposer its result: the index of the committed log entry and the
+/// outcome of each proposed operation.
 type OutcomeSender = oneshot::Sender<Result<(u64, Vec<Outcome>), ProposeError>>;
 
 /// The leader loop's inbox. It receives this node's messages, and also other nodes' messages while this node is the
@@ -124,7 +127,8 @@ impl LeaderInbox {
 /// A callback that receives the leader's replies to this node.
 pub type OnReply = Box<dyn Fn(Reply) + Send + Sync>;
 
-/// The maximum time that a node waits for its copy of the ledger to apply its own proposal.
+/// The timeout for this node's copy of the ledger to catch up with the leader, after a proposal or before a
+/// linearizable read.
 ///
 /// This takes at most three round trips on an open connection, which is a fraction of the timeout at any supported
 /// distance.
@@ -163,13 +167,14 @@ impl Leader {
         Self { group, leader_inbox, connection, clock, queue_depths: waiting, inversion_us_max }
     }
 
-    /// Sends a contact to the leader. Only a reply, if there is one, confirms that the contact arrived.
+    /// Sends this node's usage report and capacity requests to the leader. Delivery is not guaranteed, and only a reply
+    /// from the leader confirms that the message arrived.
     pub fn contact(&self, contact: NodeMessage) {
         if self.leader_inbox.is_leader() { self.leader_inbox.contact(contact) } else { self.connection.send(&contact) }
     }
 
     /// Returns a receiver that is notified when the leader changes or a new connection to the leader is established.
-    /// Earlier messages might have been lost.
+    /// Messages that were sent before a notification may have been lost.
     pub fn watch_reconnects(&self) -> watch::Receiver<()> {
         self.connection.watch_reconnects()
     }
@@ -226,23 +231,25 @@ impl Leader {
         self.group.with_machine(|replica| read(replica.state()))
     }
 
-    /// Returns the current ledger time according to this node's clock.
+    /// Returns this node's estimate of the current ledger time, which is the cluster-wide monotonic clock that
+    /// timestamps log entries.
     pub fn stamp(&self) -> Stamp {
         self.clock.with_clock(|clock| clock.stamp(BootTime(clock::boot_us())))
     }
 
-    /// Returns the number of queued requests in the cluster, by pool and effective priority. The list is empty unless
-    /// this node is the leader.
+    /// Returns, for each pool, the number of requests that are queued across the cluster at each effective priority.
+    /// The list is empty unless this node is the leader.
     pub fn queue_depths(&self) -> Vec<(ledger::model::PoolId, Vec<u64>)> {
         self.queue_depths.borrow().clone()
     }
 
-    /// Returns the longest priority inversion while this node was the leader. See [`Policy::inversion_us_max`].
+    /// Returns the worst priority inversion seen while this node was the leader: the longest time that a request had
+    /// waited when a lower-priority request for the same pool was granted. See [`Policy::inversion_us_max`].
     pub fn inversion_max(&self) -> Duration {
         Duration::from_micros(self.inversion_us_max.load(Ordering::Relaxed))
     }
 
-    /// Returns the cluster member that this loop belongs to.
+    /// Returns the handle to this node's Raft cluster member.
     pub fn group(&self) -> &Group<Replica> {
         &self.group
     }
@@ -259,16 +266,19 @@ struct LeaderLoop {
     on_reply: Arc<OnReply>,
     queue_depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
-    /// The time of the next check of which nodes own pool shares.
+    /// The time at which the leader next checks that pool capacity shares are assigned to the current voters.
     owner_check_due: BootTime,
-    /// The most recent attempt to transfer leadership to another node.
+    /// The task of the most recent attempt to transfer leadership to another node. A new attempt starts only after this
+    /// task has finished.
     leadership_transfer: Option<JoinHandle<()>>,
-    /// The term in which this node is the leader. It is set once the node has started leading in that term.
+    /// The Raft term in which this node is acting as the leader. It is `None` on a follower, and on a new leader until
+    /// it has applied all entries from earlier terms.
     term: Option<u64>,
     pipeline: Pipeline,
 }
 
-/// A caller that waits for the outcomes of its operations, and the position of these operations in the plan.
+/// A caller's operations that were added to a log entry and await its commit. `first` and `count` locate them in the
+/// entry, so that their outcomes can be sent to the caller.
 struct PendingOps {
     first: usize,
     count: usize,
@@ -282,8 +292,8 @@ impl LeaderLoop {
         }
     }
 
-    /// Waits until a message arrives or a timer is due, and then collects the other pending messages. Returns `None` if
-    /// the inbox is closed.
+    /// Waits until a message arrives or a timer is due, and then collects the queued messages into a batch. Returns
+    /// `(messages from nodes, proposed operations)`, or `None` if the inbox is closed.
     async fn gather(&mut self) -> Option<(Vec<NodeMessage>, Vec<Message>)> {
         self.wait_for_pipeline().await;
         let due = self.time_until_due();
@@ -315,7 +325,8 @@ impl LeaderLoop {
         Some((contacts, ops))
     }
 
-    /// Completes entries in flight until the pipeline can take another one. Messages gather in the meantime.
+    /// Waits until the pipeline may propose another log entry, and sends the replies for entries that complete in the
+    /// meantime. New messages accumulate in the inbox during the wait.
     async fn wait_for_pipeline(&mut self) {
         loop {
             let completed = match self.pipeline.next_proposal_time() {
@@ -327,7 +338,8 @@ impl LeaderLoop {
         }
     }
 
-    /// Completes all entries in flight, and returns to one entry at a time.
+    /// Waits for all pipelined log entries to complete and sends their replies. Then turns pipelining off, so that
+    /// entries are committed one at a time.
     async fn drain_pipeline(&mut self) {
         while let Some(completed) = self.pipeline.next().await {
             self.complete(completed);
@@ -381,8 +393,8 @@ impl LeaderLoop {
         self.publish_queues();
     }
 
-    /// Starts leading in `term` once this node's ledger has caught up with the previous leader's. Returns `false` if
-    /// leadership changes first.
+    /// Prepares this node to lead in `term`: waits until it has applied all entries from earlier terms, and then
+    /// initializes the ledger clock and the policy. Returns `false` if leadership changes first.
     ///
     /// A process that has just started can be elected before it has caught up. Without the wait, it would continue
     /// ledger time from its outdated copy.
@@ -398,7 +410,8 @@ impl LeaderLoop {
         true
     }
 
-    /// Reassigns pool shares to the current voters, and starts a leadership transfer if this node is leaving.
+    /// Adds operations to `plan` that reassign pool capacity shares if the set of voters has changed. Also starts a
+    /// leadership transfer if this node is being drained. Runs at most once per `OWNER_CHECK_INTERVAL_US`.
     fn reassign_shares(&mut self, now: BootTime, plan: &mut Plan) {
         if now < self.owner_check_due {
             return;
@@ -423,8 +436,8 @@ impl LeaderLoop {
         }));
     }
 
-    /// Commits the planned operations, split into several entries if they do not fit in one. The result has the log
-    /// position of the last entry.
+    /// Commits `entry`, whose encoding is `payload`, and returns the outcomes of its operations. An entry that is too
+    /// large is split into several, in which case the result has the log position of the last one.
     async fn commit(&mut self, entry: &Entry, payload: Vec<u8>) -> Result<ApplyResult, ConsensusError> {
         match self.group.propose(payload).await {
             Err(ConsensusError::TooLarge { .. }) => {}
@@ -453,7 +466,7 @@ impl LeaderLoop {
         Ok(ApplyResult { position: at, outcomes: gathered.outcomes(), ..ApplyResult::default() })
     }
 
-    /// Proposes one entry and waits for its commit.
+    /// Commits `entry` without pipelining, and then sends the replies for `plan` and the outcomes for `pending_ops`.
     async fn propose(&mut self, (entry, payload): (&Entry, Vec<u8>), plan: Plan, pending_ops: Vec<PendingOps>) {
         let result = self.commit(entry, payload).await;
         let replies = match &result {
@@ -470,7 +483,8 @@ impl LeaderLoop {
         self.respond(completed.result, completed.replies, completed.pending_ops);
     }
 
-    /// Sends the replies of a round, and the outcomes of the operations that were proposed with it.
+    /// Delivers the results of one log entry: sends `replies` to their nodes, and sends each caller in `pending_ops`
+    /// its outcomes or the commit error.
     fn respond(&self, result: Result<ApplyResult, ConsensusError>, replies: Vec<Reply>, pending_ops: Vec<PendingOps>) {
         let own = self.group.identity().node_id;
         // Remote replies go first, so that they travel while this node handles its own.
@@ -506,7 +520,8 @@ impl LeaderLoop {
     }
 }
 
-/// Calls `read` with the ledger state that the next entry will be applied to.
+/// Calls `read` with the ledger state that the next log entry will be applied to. This is the predicted state if
+/// entries are being pipelined, or the committed state otherwise.
 fn with_planned_state<T>(group: &Group<Replica>, pipeline: &Pipeline, read: impl FnOnce(&State) -> T) -> T {
     match pipeline.state() {
         Some(state) => read(state),

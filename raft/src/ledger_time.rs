@@ -18,13 +18,15 @@ use std::time::Duration;
 const FILE: &str = "clock";
 const VERSION: u8 = 1;
 
-/// The interval at which the ledger time is saved if it has changed. Local; no network is involved.
+/// The interval at which the ledger clock is saved to the local `clock` file if it has changed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The minimum advance of the clock offset within a term that causes the clock to be saved again.
+/// The amount, in microseconds, by which the offset between ledger time and this node's boot clock must grow before the
+/// `clock` file is rewritten. A change of Raft term always causes a rewrite.
 const SAVE_THRESHOLD_US: i64 = 10_000;
 
-/// The ledger clock, which is derived from the entries that this node applies. Clones share the clock.
+/// This node's estimate of ledger time, the cluster-wide monotonic clock that timestamps log entries. The estimate is
+/// derived from the entries that this node applies. Clones share the clock.
 #[derive(Clone, Debug)]
 pub(crate) struct LedgerTime(Arc<Mutex<LedgerClock>>);
 
@@ -83,7 +85,8 @@ impl SavedClock {
     }
 }
 
-/// Saves the clock whenever it has changed noticeably, until the clock is dropped.
+/// Saves the ledger clock to `path` whenever the term has changed or the clock's offset has grown by
+/// `SAVE_THRESHOLD_US`. Runs until the clock is dropped.
 async fn persist(clock: &Weak<Mutex<LedgerClock>>, path: &Path, last_saved: &mut ClockSnapshot, reporter: &Reporter) {
     loop {
         tokio::time::sleep(SAVE_INTERVAL).await;

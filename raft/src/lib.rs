@@ -43,7 +43,8 @@ pub use state_machine::{ApplyResult, FatalError, Machine};
 pub use store::MAX_PAYLOAD_BYTES;
 pub use types::NodeId;
 
-/// Returns the lease rules that are in effect. All rules apply, except in a build that is broken on purpose.
+/// Returns the safety rules that the ledger enforces for leases. All rules are enabled, except in a test build with the
+/// `sabotage` feature, which can disable one on purpose.
 pub fn rules() -> ledger::rules::Rules {
     #[cfg(feature = "sabotage")]
     return injected_bugs::rules();

@@ -10,12 +10,13 @@ use prometheus::{Counter, GaugeVec, Histogram, HistogramOpts, IntGauge, IntGauge
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The histogram buckets for disk latency, from a disk that only acknowledges writes (50 µs) to a disk that is about to
-/// fail.
+/// The upper bounds, in seconds, of the disk latency histogram buckets. They range from a disk that acknowledges writes
+/// from its cache (50 µs) to a disk that is about to fail (5 s).
 const DISK_BUCKETS: [f64; 14] =
     [0.000_05, 0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, 0.0064, 0.0128, 0.05, 0.1, 0.5, 1.0, 5.0];
 
-/// Disk latency histograms. They are created before the cluster member that updates them.
+/// Prometheus histograms for the append and `fsync` latency of the Raft log. They must be created before Raft starts,
+/// because `instrument` adds them to its settings.
 #[derive(Clone, Debug)]
 pub struct DiskTimes {
     append: Histogram,

@@ -31,7 +31,7 @@ use crate::types::{LogId, Membership, Node, NodeId, SnapshotMeta, StoredMembersh
 /// The maximum number of bytes in one read from the log.
 const READ_BYTES: usize = 1 << 20;
 
-/// The maximum time to wait for the last readers of a store.
+/// The maximum time to wait for in-progress reads of the Raft log to finish when a data directory is closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's data directory, ID and peer address.
@@ -64,10 +64,10 @@ pub struct DiskContents {
     pub node: NodeId,
     /// The members that the node knows of: each member's ID, its address, and whether it is a voter.
     pub members: Vec<(NodeId, String, bool)>,
-    /// The term and index of the last log entry. Among several surviving nodes, the node with the highest value has
-    /// lost the least data.
+    /// The `(term, index)` of the last log entry. When choosing among surviving nodes, the node with the highest pair
+    /// has lost the least data.
     pub last: (u64, u64),
-    /// The digest of the ledger after the entire log is applied.
+    /// The digest (hash) of the ledger state that results from applying the node's entire log.
     pub digest: u128,
 }
 
@@ -80,7 +80,7 @@ pub struct NewCluster {
     pub node: NodeId,
     /// The term and index of the old cluster's last entry that is included in the new state.
     pub last: (u64, u64),
-    /// The digest of the ledger at that entry.
+    /// The digest (hash) of the ledger state from which the new cluster starts.
     pub digest: u128,
 }
 
@@ -107,8 +107,9 @@ impl Dir {
         }
     }
 
-    /// Applies every entry on disk to a new state machine. This includes unacknowledged entries, because no remaining
-    /// node can tell which entries were acknowledged.
+    /// Applies the latest snapshot and every later log entry on disk to a new state machine. Returns that state machine
+    /// and the ID of the last entry. Uncommitted entries are applied too, because without a quorum it is unknown which
+    /// entries were committed.
     fn replay(&self) -> io::Result<(Applier, Option<LogId>)> {
         let applier = Applier::new(Box::new(Replica::new()), self.snapshots.clone(), Fault::new());
         if let Some(newest) = self.snapshots.newest()? {
@@ -130,7 +131,8 @@ impl Dir {
         Ok((applier, last))
     }
 
-    /// Creates a cluster with `location` as its only member and `body` as its state at log position `last`. Returns the
+    /// Rewrites this data directory as a new single-node cluster whose state is the snapshot `body` at log position
+    /// `last`. `uuid` is the store's UUID, and `before` is the old cluster to record as replaced, if any. Returns the
     /// new cluster ID.
     async fn create_cluster(
         &self,

@@ -15,17 +15,19 @@ use crate::disk;
 
 const FILE: &str = "replaced";
 
-/// The degree of certainty that a replaced cluster no longer serves requests.
+/// How certain it is that an old cluster is gone, after this cluster replaced it through a disaster recovery or a
+/// restore from a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplacementStatus {
     /// An operator declared the cluster replaced by running a recovery on the disk of one of its nodes.
     Confirmed,
-    /// The cluster was restored from a backup, which might be a drill. The old cluster counts as replaced only if it is
-    /// unresponsive.
+    /// This cluster was restored from a backup of the old cluster, which might only be a recovery drill. The old
+    /// cluster therefore counts as replaced only if it does not respond.
     IfUnresponsive,
 }
 
-/// The replaced clusters, keyed by cluster ID. Clones share the map.
+/// The earlier clusters that this cluster replaced through a disaster recovery or a restore, keyed by cluster ID.
+/// Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplacedClusters(Arc<Mutex<BTreeMap<[u8; 16], ReplacementStatus>>>);
 

@@ -15,11 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{broadcast, watch};
 
-/// The format version of the digested state. It stays the same across snapshot formats, because a new field affects the
-/// digest only once it is used.
+/// The version of the ledger encoding from which state digests are computed. Nodes compare digests only if this version
+/// matches. It does not change with the snapshot format, because a new field affects the digest only once that field is
+/// used.
 const DIGEST_FORMAT: u32 = 10;
 
-/// This node's copy of the ledger.
+/// This node's copy of the ledger, which is the Raft-replicated state that tracks limits and their usage. This type is
+/// the Raft state machine.
 #[derive(Debug)]
 pub struct Replica {
     state: State,
@@ -27,37 +29,43 @@ pub struct Replica {
     changes: watch::Sender<Versions>,
     effects: broadcast::Sender<(Stamp, Effect)>,
     clock: LedgerTime,
-    /// The highest feature level that this build supports.
+    /// The highest cluster feature level that this build supports. Feature levels keep new log formats disabled during
+    /// a rolling upgrade.
     level: u32,
-    /// The version of the ledger's circuit breakers, which is checked for every upstream request.
+    /// A counter that changes whenever the ledger's circuit breaker state changes. Every upstream request reads it to
+    /// detect changes without locking the ledger.
     circuits_version: Arc<AtomicU64>,
-    /// Recent digests, with their log indexes. Every node uses the same indexes.
+    /// Recent state digests as `(log index, digest)`. Every node records digests at the same indexes, so that the nodes
+    /// can compare them.
     recent_digests: VecDeque<(u64, u128)>,
 }
 
-/// Change counters for the parts of the ledger that few entries modify.
+/// Change counters for the parts of the ledger that rarely change. Components that cache one of these parts compare its
+/// counter to detect when to reload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// The version of the revocations.
+    /// The change counter for the list of revoked credentials.
     pub revoked: u64,
-    /// The version of the tenant limits.
+    /// The change counter for the limits of keys, users and teams.
     pub limits: u64,
-    /// The version of the pools, including their limits and share owners.
+    /// The change counter for the pools, including their limits and the nodes that own a share of those limits.
     pub pools: u64,
-    /// The version of the guardrail rules.
+    /// The change counter for the guardrail rules.
     pub firewall: u64,
-    /// The version of the schedules and their effects.
+    /// The change counter for the scheduled limits and the values that they currently set.
     pub time_rules: u64,
-    /// The version of the models that were added on top of the nodes' configuration files.
+    /// The change counter for the list of models that were added at runtime, in addition to the models in the
+    /// configuration files.
     pub models: u64,
 }
 
-/// The number of entries between two recorded digests. `DIGESTS_MAX` digests are kept, which is enough for the slowest
-/// node to have reached the oldest digest.
+/// The number of log entries between two recorded state digests. The last `DIGESTS_MAX` digests are kept, so that even
+/// the slowest node has a log index in common with the others for comparison.
 const DIGEST_INTERVAL: u64 = 64;
 const DIGESTS_MAX: usize = 64;
 
-/// The maximum number of effects by which a slow subscriber can lag.
+/// The capacity of the channel that broadcasts the `Effect`s of applied entries. A subscriber that falls further behind
+/// misses effects.
 const EFFECTS_MAX: usize = 1_024;
 
 impl Replica {
@@ -122,19 +130,21 @@ impl Replica {
         self.changes.subscribe()
     }
 
-    /// Subscribes to the effects of applied entries, each with its ledger time. This includes the effects of entries
-    /// that are reapplied at startup.
+    /// Subscribes to the `Effect`s (notable events, used e.g. for alerts) that applying log entries produces, each with
+    /// its ledger timestamp. Entries that are reapplied at startup produce their effects again.
     pub fn effects(&self) -> broadcast::Receiver<(Stamp, Effect)> {
         self.effects.subscribe()
     }
 
-    /// Returns the shared version counter of the ledger's circuit breakers, as applied on this node.
+    /// Returns a shared counter that changes whenever this node applies a change to circuit breaker state. Callers can
+    /// read it without locking the ledger.
     pub fn circuits_version(&self) -> Arc<AtomicU64> {
         self.circuits_version.clone()
     }
 
-    /// Records the digest at the first entry of each block of `DIGEST_INTERVAL` indexes, regardless of where this node
-    /// started applying the log.
+    /// Records the state digest if the last applied index is in a later block of `DIGEST_INTERVAL` indexes than the
+    /// previously applied index `before`. All nodes thus record digests at the same indexes, wherever they started
+    /// applying the log.
     fn record_digest(&mut self, before: u64) {
         let index = self.state.last_applied().index;
         if index / DIGEST_INTERVAL == before / DIGEST_INTERVAL {

@@ -13,42 +13,47 @@ use std::path::Path;
 use std::sync::Arc;
 
 const FILE: &str = "shares";
-/// The file format version, which is also the release whose format the limits use. The previous version can still be
-/// read.
+/// The format version of the `shares` file. The number also selects the release format in which the limits in the file
+/// are encoded. Files with the previous version can still be read.
 const VERSION: u8 = 2;
 
-/// This node's shares of pools.
+/// The portions of pool limits that are assigned to this node, which it may use on its own while it cannot reach a
+/// majority. They are saved on disk so that they survive a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnShares {
-    /// The ledger's pools version when the shares were written. An older copy of the ledger never replaces these
-    /// shares.
+    /// The value of the ledger's pool change counter when these shares were saved. It prevents an outdated copy of the
+    /// ledger from overwriting newer shares.
     pub pools_version: u64,
-    /// The pools that stay available without a majority, or in which this node owns a share.
+    /// The pools that this node can serve while it cannot reach a majority, and any other pools in which it owns a
+    /// share of the limits.
     pub pools: Vec<OwnPool>,
-    /// The ID of the current machine boot. Requests from an earlier boot might be in flight until `permits_from`.
+    /// The ID of the machine boot during which the shares were last loaded. A different ID reveals a reboot, after
+    /// which requests from before the reboot might still be in flight until `permits_from`.
     boot_id: String,
     permits_from: BootTime,
 }
 
-/// The information about a pool that a node has without contacting other nodes.
+/// A pool's settings as saved on this node's disk, so that the node can serve the pool while it cannot reach a
+/// majority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnPool {
     /// The pool's ID.
     pub id: PoolId,
     /// The pool's name.
     pub name: Arc<str>,
-    /// The mode in which the node serves the pool without a majority.
+    /// How the node handles requests for the pool while it cannot reach a majority of the cluster.
     pub mode: DegradedMode,
-    /// The part of the pool's limits that is not divided into shares.
+    /// The part of the pool's limits that all nodes use jointly through the leader, which excludes the shares that are
+    /// assigned to individual nodes.
     pub common: PoolLimits,
-    /// This node's share of the pool's limits.
+    /// The part of the pool's limits that is assigned to this node alone, or `None` if this node has no share.
     pub share: Option<PoolLimits>,
-    /// The maximum duration of a request.
+    /// The maximum duration of a request to the pool, in microseconds.
     pub request_us_max: u64,
 }
 
 impl OwnShares {
-    /// Loads the most recently saved shares, or an empty set at the node's first start.
+    /// Loads this node's shares of pool limits from `data_dir`. Returns an empty set if none have been saved yet.
     ///
     /// After a machine reboot, permits are unavailable until no request from before the reboot can still be in flight.
     ///
@@ -106,7 +111,8 @@ impl OwnShares {
         crate::disk::write_atomic(&data_dir.join(FILE), &[&[VERSION], &crc32fast::hash(&body).to_le_bytes(), &body])
     }
 
-    /// Returns the boot clock time from which the permits in the shares can be used.
+    /// Returns the boot clock time from which this node may use the concurrency slots in its shares. After a machine
+    /// reboot, the slots are blocked until requests from before the reboot must have ended.
     pub fn permits_from(&self) -> BootTime {
         self.permits_from
     }

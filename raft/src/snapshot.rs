@@ -29,18 +29,19 @@ struct Header {
     members: StoredMembersAt,
 }
 
-/// The reason why no snapshot can be used to restore the entries that were purged from the log.
+/// An error from the startup check that a readable snapshot covers all entries that were purged from the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UnusableSnapshot {
     /// A file system operation failed.
     #[error("{0}")]
     Io(String),
-    /// No readable snapshot reaches the start of the log.
+    /// No readable snapshot covers all purged log entries, so the state cannot be rebuilt.
     #[error("the log starts after entry {purged}, and no readable snapshot covers the earlier entries{damage}")]
     Gap {
         /// The index of the last purged entry.
         purged: u64,
-        /// A description of the errors in the existing snapshots.
+        /// A suffix for the error message that lists each unreadable snapshot file and its error. It is empty if no
+        /// file was unreadable.
         damage: String,
     },
 }
@@ -69,8 +70,8 @@ impl Snapshots {
         Ok(Self { dir: dir.to_owned() })
     }
 
-    /// Sets corrupt snapshots aside until the latest remaining snapshot is readable, and checks that there is no gap
-    /// between that snapshot and the log.
+    /// Prepares the snapshots at startup. Renames unreadable snapshots to `*.damaged`, newest first, until one is
+    /// readable. Then checks that this snapshot covers the log up to the last purged entry `purged`.
     ///
     /// # Errors
     /// Returns [`UnusableSnapshot`] if the log was purged beyond the last readable snapshot, or if a file system

@@ -23,27 +23,32 @@ pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Returns the index of the last applied entry and the digest of the state at that index.
     fn digest(&self) -> (u64, u128);
 
-    /// Returns digests from earlier log positions, oldest first. Every node uses the same positions.
+    /// Returns recent state digests as `(log index, digest)`, oldest first. Every node must record digests at the same
+    /// indexes, so that the nodes can compare them.
     fn recent_digests(&self) -> Vec<(u64, u128)> {
         Vec::new()
     }
 
-    /// Returns the format of the digested state. Only digests of the same format can be compared.
+    /// Returns the version of the state encoding from which digests are computed. Digests with different versions
+    /// cannot be compared.
     fn digest_format(&self) -> u32 {
         0
     }
 
-    /// Checks the entire state, and returns whether it still matches what applying the entries produced.
+    /// Runs an integrity check over the entire in-memory state. Returns `false` if the state is corrupt, meaning that
+    /// it no longer matches the result of applying the log.
     fn is_intact(&self) -> bool {
         true
     }
 
-    /// Returns whether a node should accept no new work, in which case another node should be the leader.
+    /// Returns whether the given node is being taken out of service, e.g. by a drain. Such a node should accept no new
+    /// work and should not be the leader.
     fn is_leaving(&self, _node: u64) -> bool {
         false
     }
 
-    /// Returns the feature level of this build and the level that the cluster has finalized.
+    /// Returns `(highest feature level that this build supports, feature level at which the cluster currently runs)`.
+    /// The cluster's level rises only when an operator finalizes an upgrade.
     fn levels(&self) -> (u32, u32);
 
     /// Returns whether the replicated state has ever included a node with this ID. Such an ID is never assigned to

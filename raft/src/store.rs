@@ -170,7 +170,8 @@ impl Store {
         Ok(entries)
     }
 
-    /// Appends entries. They are readable when this function returns, and durable when `done` is completed.
+    /// Appends entries to the log. The entries are readable when this function returns, and the callback `done` is
+    /// notified once they are durable.
     pub(crate) fn append(&self, entries: impl IntoIterator<Item = Entry>, done: SyncCallback) -> io::Result<()> {
         let mut records = Vec::new();
         let mut log = Progress::default();
@@ -272,7 +273,8 @@ impl Store {
     }
 }
 
-/// Returns the log's length, including purged entries, and the term of the saved vote.
+/// Reads from `db` the number of entries ever appended to the log (including purged entries) and the term of the saved
+/// vote.
 fn read_progress(db: &sled::Db) -> io::Result<Progress> {
     let last = db.range(record::entry_key(0)..=record::entry_key(u64::MAX)).next_back().transpose()?;
     let last = last.and_then(|(key, _)| record::parse_index(&key));

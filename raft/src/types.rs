@@ -75,7 +75,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// The term in the ID of a committed entry.
+/// The leader ID that openraft stores in a log entry's ID. In this configuration, it consists of only the leader's
+/// term.
 pub(crate) type CommittedLeaderId = <LeaderId<u64, NodeId> as RaftLeaderId>::Committed;
 /// The ID of an entry, which consists of its term and index.
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;

@@ -17,7 +17,8 @@ pub enum FinalizeError {
     /// A member did not respond, so its feature level is unknown.
     #[error("Node {0} is not responding. Start or remove it before you finalize the upgrade.")]
     Unresponsive(u64),
-    /// All members support the cluster's current level, but at least one member supports no higher level.
+    /// The cluster's feature level cannot be raised, because at least one member runs a build that supports no higher
+    /// level.
     #[error(
         "There is nothing to finalize. The cluster is already at feature level {level}, the highest level that node \
          {node} supports."

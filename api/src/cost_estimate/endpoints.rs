@@ -15,7 +15,8 @@ use ledger::model::{QuotaKind, QuotaUnit, Spend, TenantLimits};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// The size and price of a call to an endpoint type, as known before the call is made.
+/// The estimated usage and price of a request to a special endpoint type, such as image generation or audio, as known
+/// before the upstream call.
 #[derive(Debug)]
 pub(crate) struct EndpointEstimate {
     pub(crate) usage: UsageEstimate,
@@ -23,12 +24,13 @@ pub(crate) struct EndpointEstimate {
     pub(crate) price: Price,
 }
 
-/// Returns the limits that apply to a request for the model with these names.
+/// Returns the caller's and the session's limits that apply to a request for one model. `names` lists the names by
+/// which limits can refer to that model.
 fn applicable_limits(caller: &Caller, session: Option<&Session>, names: &[&str]) -> Vec<TenantLimits> {
     caller.tenants_for(names).iter().chain(session.iter().flat_map(|session| &session.tenants)).copied().collect()
 }
 
-/// Returns the prices of a call to an endpoint type.
+/// Returns the admission price and the per-target prices of a request to the endpoint type `kind`.
 ///
 /// # Errors
 /// Returns [`Error::NoPrice`] if a hard budget applies and the call has no price.
@@ -77,7 +79,8 @@ fn price_flags_hint(kind: &EndpointKind) -> &'static str {
     }
 }
 
-/// Estimates the cost of a call. Rate limits reserve its text tokens, while quotas and budgets reserve its worst case.
+/// Estimates the cost of a request whose size is known in advance, such as an image or speech request. Rate limits
+/// reserve its text tokens, while quotas and budgets reserve its worst case.
 pub(super) fn estimate(
     app: &App,
     payer: (&Caller, Option<&Session>),

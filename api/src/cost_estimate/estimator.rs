@@ -27,7 +27,7 @@ use store::identity::Caller;
 /// The assumed maximum output of a model whose real maximum is unknown, in tokens.
 const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
 
-/// The output tokens that a response may use while other requests have reserved part of its quota.
+/// The output tokens to allow a response while concurrent requests have reserved part of the same quota.
 ///
 /// If the client set no cap, the allowance is `TYPICAL_OUTPUT_FACTOR` times the typical output, up to this value.
 const CONTENDED_OUTPUT_TOKENS: u64 = 8_192;
@@ -130,7 +130,7 @@ impl Estimator<'_> {
         self.outline.kind.is_some_and(|kind| kind.encoding == RequestEncoding::Socket)
     }
 
-    /// Returns whether a marketplace pass fixes the model and the price.
+    /// Returns whether the caller is a marketplace buyer, whose pass determines the model and the price.
     fn has_pass(&self) -> bool {
         self.caller.pass.is_some()
     }
@@ -195,7 +195,8 @@ impl Estimator<'_> {
         })
     }
 
-    /// Follows the chain of larger models from `found` until the prompt and its output fit into the context.
+    /// Finds a model whose context window fits the prompt and its output, starting at `found` and following the
+    /// configured larger-context fallbacks. If the last model fits only the prompt, the output is shortened.
     fn fit_context(&self, mut found: ResolvedModel) -> Result<ContextFit, Error> {
         let head = &self.outline.params;
         let requested = if self.is_embedding() { Some(0) } else { head.output_max };
@@ -236,7 +237,8 @@ impl Estimator<'_> {
         output_max.min(pool.typical_output.tokens().max(typical_output::INITIAL_OUTPUT_TOKENS))
     }
 
-    /// Returns the reservation for tools without a cap and for a referenced file, in nano-USD.
+    /// Returns the extra amount to reserve for costs that cannot be estimated, in nano-USD. It covers provider-run
+    /// tools without a call limit and a file that the request references.
     ///
     /// # Errors
     /// Returns the errors of [`session_reserve`].
@@ -313,7 +315,8 @@ fn session_limits(session: Option<&Session>) -> &[TenantLimits] {
     session.map_or(&[], |session| &session.tenants[..])
 }
 
-/// Returns the free amount of each hard token quota or budget of the caller that other requests have partly reserved.
+/// Returns the type and unreserved amount of each hard token quota or budget in `tenants` on which other requests
+/// currently have reservations.
 fn contended_quotas(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
     tenants.iter().flat_map(|limits| {
         let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
@@ -326,7 +329,8 @@ fn has_budget(session: &Session) -> bool {
     session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.budget()).is_some())
 }
 
-/// Returns the amount that a request must reserve in addition to its tokens in a session with a budget, in nano-USD.
+/// Returns the extra amount that a request in a budgeted session must reserve for a tool or file whose cost cannot be
+/// estimated, in nano-USD. `unbounded` names that tool or file, and the result is `None` if there is none.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if the model has no price, or if the request has an unbounded cost and no reserve is

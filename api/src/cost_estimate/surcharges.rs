@@ -8,8 +8,9 @@ use dialects::request_outline::RequestOutline;
 use gateway_config::prices::{BillingTerms, Price};
 use memchr::memmem;
 
-/// The prompt estimate counts a recording at three bytes per token. At 8 kbit/s or more and 32 tokens per second, it
-/// has at most a tenth of that in audio tokens.
+/// The divisor that converts estimated prompt tokens into an upper bound on audio tokens. The prompt estimate counts
+/// one token per three bytes of a recording. Audio is billed at 32 tokens per second, so a recording of 8 kbit/s or
+/// more has at most a tenth as many audio tokens.
 const ESTIMATED_TOKENS_PER_AUDIO_TOKEN: u64 = 10;
 
 /// The options of a request that raise the price of its tokens.
@@ -29,13 +30,13 @@ pub(super) struct TokenOptions {
 pub(super) struct Surcharges {
     pub(super) options: TokenOptions,
     pub(super) tools: Vec<ProviderTool>,
-    /// The first field that refers to a file.
+    /// The name of the first request field that references a file, if any.
     pub(super) file: Option<&'static str>,
 }
 
 impl Surcharges {
-    /// Returns whether a request must be read even without a budget, because only the request specifies the models and
-    /// options of these tools.
+    /// Returns whether the request uses a provider-run tool whose cost depends on a model or option that only the
+    /// request specifies. Such a request must be parsed for billing even if no budget applies.
     pub(super) fn affect_charge(outline: &RequestOutline, body: &[u8]) -> bool {
         let words: &[&str] = match outline.wire {
             Wire::Responses => &["image_generation", "memory_limit"],
@@ -73,13 +74,15 @@ impl Surcharges {
 }
 
 impl TokenOptions {
-    /// Returns these options for a model that a cloud may keep in one region.
+    /// Returns these options with regional pricing turned on if `in_region` is set, which is the case when a cloud
+    /// provider may serve the model from a single region.
     pub(super) fn or_in_region(self, in_region: bool) -> Self {
         Self { in_region: self.in_region || in_region, ..self }
     }
 
-    /// Returns the most expensive way to use these tokens that the request allows. A model with a price for images or
-    /// video can produce them without being asked.
+    /// Returns the most expensive usage that the request's options allow for `prompt` input tokens and `completion`
+    /// output tokens. Image and video output is considered whenever the model has a price for it, because the model can
+    /// produce it without being asked.
     pub(super) fn worst_usage(self, prompt: u64, completion: u64, price: &Price, terms: BillingTerms) -> Usage {
         let audio_input = if self.has_audio { prompt / ESTIMATED_TOKENS_PER_AUDIO_TOKEN } else { 0 };
         let mut usage = Usage {

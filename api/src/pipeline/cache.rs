@@ -20,8 +20,8 @@ use http::header::CACHE_CONTROL;
 use sha2::{Digest, Sha256};
 use store::cache_settings::TenantCacheSettings;
 
-/// Looks up the request in the cache and records the outcome for the response. `original` is the request before
-/// guardrails changed it, because the response contains the original values.
+/// Looks up the request in the response cache, and records whether it was a hit, a miss or a bypass. The cache key uses
+/// `original`, the headers and body before guardrails changed them, because responses contain the original values.
 pub(super) async fn lookup(
     app: &App,
     read: &mut ReadRequest,
@@ -76,8 +76,8 @@ async fn find(
     app.response_store.store()?.lookup_cache(terms, name, context.arrival.id, has_directive("no-cache")).await
 }
 
-/// Hashes everything except the body that the response depends on. Returns `None` if the guardrail rules changed while
-/// the request was being screened.
+/// Starts the response cache key by hashing everything that the response depends on, except the request body. Returns
+/// `None` if the active guardrail rules are no longer version `screened_by`, which screened the request.
 fn hash_context(app: &App, read: &ReadRequest, terms: &TenantCacheSettings, screened_by: u64) -> Option<Sha256> {
     let active = app.firewall.active_rules();
     if active.document.as_ref().map_or(0, |document| document.number) != screened_by {

@@ -42,7 +42,8 @@ struct SentCall {
     outcome: Result<UpstreamResponse, FailedCall>,
 }
 
-/// Calls the chosen target. If the request must be routed again, nothing has been sent to the client.
+/// Sends an admitted request to its chosen target and returns the next step. If the outcome is `Reroute`, nothing has
+/// been sent to the client yet.
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<CallOutcome, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, permit: admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
@@ -166,8 +167,9 @@ fn prepare_resend(mut routed: RoutedRequest, call: Call, reason: ResendReason) -
     }
 }
 
-/// Returns the cache action for the response. Responses from a fallback or a supplier are not stored, because the cache
-/// key does not describe them.
+/// Takes the request's cache hit or cache writer, for use when the response is relayed. Returns `None` instead of a
+/// writer if a fallback model or a marketplace supplier responded, because the cache key describes only the requested
+/// model.
 fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<CacheStep>> {
     let mut step = read.cache.take()?;
     let estimate = &read.estimate;
@@ -204,8 +206,8 @@ fn socket_call_info(read: &ReadRequest, chosen: &ChosenTarget) -> Box<SocketCall
     })
 }
 
-/// Encodes the request for its target and checks the target's circuit breaker. Returns `None` if the target cannot
-/// serve this request.
+/// Encodes the request for its target and checks the target's circuit breaker. Returns the encoded request, plus a
+/// `Probe` if the call tests whether the target has recovered. Returns `None` if the target cannot serve this request.
 async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(EncodedRequest, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
         let wire = read.outline.wire;
@@ -313,7 +315,8 @@ async fn send(
     Ok(SentCall { call, relay_options: terms, outcome })
 }
 
-/// Adds the marketplace pass to the headers of a call to a supplier, and records the deal.
+/// If the target is a marketplace supplier, adds the pass that authorizes the purchase to `headers`, and stores the
+/// purchase terms in `context.deal`.
 async fn attach_pass(
     app: &App,
     read: &ReadRequest,
@@ -357,8 +360,8 @@ fn record_provider_id(app: &App, response: &UpstreamResponse, call: &mut Call, c
     call.mark_responded(journaled.and_then(|id| id.to_str().ok()));
 }
 
-/// Reads enough of a response to detect a failure behind a success status, and returns that failure. A request can be
-/// retried only until the client receives its first byte.
+/// Reads enough of a response with a success status to detect whether the call actually failed, and returns the failure
+/// if so. This happens before relaying, because a request cannot be retried once the client has received a byte.
 async fn read_ahead(
     app: &App,
     read: &ReadRequest,
@@ -379,7 +382,8 @@ async fn read_ahead(
     }
 }
 
-/// Sends a call to an endpoint type as JSON, as a multipart form with files, or as a WebSocket upgrade.
+/// Sends a request of a special endpoint type, such as image, audio or realtime, to its target. Depending on the type,
+/// it is sent as JSON, as a multipart form with files, or as a WebSocket upgrade.
 async fn send_to_endpoint(
     app: &App,
     (read, chosen, checkout): (&ReadRequest, &ChosenTarget, Option<Checkout>),

@@ -38,7 +38,8 @@ pub(super) struct FailedCall {
 }
 
 impl FailedCall {
-    /// Creates a call that failed with `error`. `gate_status` is the request's state at the send gate.
+    /// Creates the failure of a call that ended with `error` before any response arrived. `gate_status` shows whether
+    /// the request was actually sent to the upstream.
     pub(super) fn without_response(error: Error, gate_status: GateStatus) -> Self {
         let result = match &error {
             Error::UpstreamClosed => UpstreamResult::Closed,
@@ -155,7 +156,8 @@ pub(super) async fn buffer_response(
     })
 }
 
-/// Builds a call's terms: its usage limit, its price, and the observers that are notified when it completes.
+/// Builds the `CallTerms` that are needed to settle an upstream call: its maximum usage, its price, and the observers
+/// to notify when it completes.
 pub(super) fn call_terms(
     app: &App,
     read: &ReadRequest,

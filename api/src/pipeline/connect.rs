@@ -20,33 +20,34 @@ use std::time::Duration;
 use store::usage::decisions::Decision;
 use tokio::time::Instant;
 
-/// The time for which a request keeps its connection while it waits for a renewal. After that the connection returns to
-/// the pool, still open, so that queued requests do not each hold one. A renewal takes 2.5 round trips to the leader at
-/// most, which is far less.
+/// The time for which a request keeps its upstream connection while it waits for a new admission permit. After that,
+/// the open connection returns to the pool, so that queued requests do not each occupy a connection. An unqueued
+/// renewal is far faster: at most 2.5 round trips to the Raft leader.
 const CONNECTION_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// The minimum time that a renewal is allowed to wait. The expired admission may not be refunded in full, and a rate
-/// limit takes up to a minute to refill for the largest request that it admits.
+/// The minimum timeout for replacing an expired admission permit. The expired permit may not be refunded in full, and a
+/// rate limit can take up to a minute to refill enough for the largest request that it admits.
 const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(65);
 
-/// The pause between tries of a renewal while the caller's concurrency limit is in use. It is a polling interval, not a
-/// deadline.
+/// The interval at which a request retries renewing its admission permit while the caller is at its concurrency limit.
+/// This is a polling interval, not a deadline.
 const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 
-/// A request that was admitted but not processed by its target.
+/// A request that was admitted but not processed by its target, and that needs a new admission permit before it is sent
+/// again.
 pub(super) struct LateRequest {
     pub(super) routed: RoutedRequest,
     pub(super) expired: AdmissionPermit,
     /// The connection that the request waited for.
     pub(super) checkout: Option<Checkout>,
-    /// The pause before the renewal.
+    /// The time to wait before requesting the new admission permit.
     pub(super) backoff: Duration,
 }
 
-/// The state of a request while its admission is being renewed.
+/// The state of a request while its expired admission permit is being exchanged for a new one.
 pub(super) struct Renewal {
     pub(super) expired: ExpiredAdmission,
-    /// The queue time of the expired admission.
+    /// The time that the request spent in the queue for its previous, now expired, admission permit.
     pub(super) earlier_wait: Duration,
     /// The time since the request arrived, which orders renewals in the queue.
     pub(super) age: Duration,
@@ -54,8 +55,9 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// Returns the wait before another try, if `rejection` is a rate or concurrency limit of the caller. The caller was
-    /// within its limits when the request was first admitted, so the request waits instead of being rejected.
+    /// Returns how long to wait before retrying the renewal after a rejection by the caller's rate or concurrency
+    /// limit. The request waits instead of failing because the caller was within its limits at the first admission.
+    /// Returns `None` for other rejections, or if the wait would pass the deadline.
     pub(super) fn retry_after(&self, rejection: &Rejection) -> Option<Duration> {
         let wait = match rejection {
             Rejection::Tenant { dimension: Dimension::Quota(_), .. } => return None,
@@ -75,8 +77,9 @@ fn needs_connection(read: &ReadRequest) -> bool {
     !is_websocket && !read.is_cached() && !read.uses_batch_service()
 }
 
-/// Opens a connection before admission, if none is free and renewing this request's admission would waste much of a
-/// rate limit.
+/// Opens an upstream connection before admission if none is idle and the request would be expensive to admit twice.
+/// Otherwise, its admission permit could expire while connecting, and renewing the permit would waste much of a rate
+/// limit.
 pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget, context: &mut RequestContext) {
     let destination = Destination { target: &chosen.target, replica: None };
     // Admission chooses the replica, so its address is not known yet.
@@ -93,14 +96,15 @@ pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget
     }
 }
 
-/// The connection of a request.
+/// The result of getting an upstream connection for a request.
 pub(super) struct ConnectOutcome {
     pub(super) checkout: Option<Checkout>,
-    /// Whether no connection was free at first.
+    /// Whether the request had to wait because no idle connection was available.
     pub(super) has_waited: bool,
 }
 
-/// Gets the request's connection if it needs one, preferably `kept`, the connection from before a renewal.
+/// Gets an upstream connection if the request needs one. Prefers `kept`, the connection that the request already had
+/// before its admission permit was renewed.
 pub(super) async fn connect(
     app: &App,
     read: &mut ReadRequest,
@@ -126,7 +130,8 @@ pub(super) async fn connect(
     ConnectOutcome { checkout, has_waited: true }
 }
 
-/// Records the admission decision of a request whose client disconnects while the connection is opening.
+/// A drop guard that records the request's admission decision if the client disconnects while the upstream connection
+/// is being opened.
 struct PendingDecision<'a> {
     app: &'a App,
     decision: Option<Box<Decision>>,

@@ -17,11 +17,12 @@ use store::usage::decisions::{
     AttemptEnd, Decision, DecisionDetails, DecisionParams, Head, RequestSize, Wait, WaitCause,
 };
 
-/// The longest admission that is assumed not to have waited for capacity reserved by other requests. The measured time
-/// of a decision by the leader is added.
+/// The longest admission delay that is not attributed to waiting for capacity, in microseconds. The measured time that
+/// the Raft leader takes for a decision is added to this threshold.
 const UNQUEUED_US_MAX: u64 = 100_000;
 
-/// A pending admission. Dropping it before the decision records that the client disconnected.
+/// Tracks a request that is waiting for admission, in order to build its decision record. If it is dropped before
+/// `finish`, it records that the client disconnected.
 pub(super) struct PendingAdmission<'a> {
     app: &'a App,
     started_us: u64,
@@ -62,7 +63,8 @@ impl<'a> PendingAdmission<'a> {
         Self { app, started_us, decision }
     }
 
-    /// Returns the decision that was made at wall-clock time `wall_us`. The outcome of the call is added later.
+    /// Completes and returns the decision record with the admission's `outcome`, which was decided at wall-clock time
+    /// `wall_us`. The outcome of the upstream call is added later. Returns `None` if decisions are not recorded.
     pub(super) fn finish(
         mut self,
         routed: &RoutedRequest,
@@ -125,7 +127,7 @@ impl Drop for PendingAdmission<'_> {
     }
 }
 
-/// Returns the amount that the request currently needs from the limits.
+/// Returns the tokens and cost that admission must reserve for the request, based on its current estimate.
 pub(super) fn spend(app: &App, read: &ReadRequest) -> Spend {
     if app.admission.waits_for_providers() {
         counted_spend::expected_spend(read.estimate.spend, read.estimate.prompt_tokens, &read.estimate.resolved.pool)
@@ -146,12 +148,14 @@ fn size(app: &App, read: &ReadRequest) -> RequestSize {
     }
 }
 
-/// Returns the input and output prices for a decision record.
+/// Returns the `[input, output]` prices for a decision record, in nano-USD per 1,000 tokens, or `None` if the price is
+/// unknown.
 pub(super) fn price(price: &Price) -> Option<[u64; 2]> {
     price.is_known().then_some([price.input_nano_usd_per_1k, price.output_nano_usd_per_1k])
 }
 
-/// Returns the input and output prices for the decision record of a line that a provider's batch service served.
+/// Returns the `[input, output]` prices at the provider's batch rate, in nano-USD per 1,000 tokens, or `None` if the
+/// price is unknown. They go into the decision record of a request that a provider's batch API served.
 pub(super) fn batch_service_price(price: &Price) -> Option<[u64; 2]> {
     let batch_usage =
         |(prompt, completion)| Usage { prompt, completion, billed_as: BillingTier::Batch, ..Usage::default() };

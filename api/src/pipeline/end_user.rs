@@ -12,8 +12,8 @@ use http::HeaderMap;
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Removes the end user from the headers and the body, and returns the user's name. If the body specifies the user, the
-/// caller becomes that user.
+/// Removes the end user's name from the request's headers and body, and returns it. If the API key takes its end user
+/// from the body, `caller` is replaced by a caller that acts as that user.
 pub(crate) async fn extract(
     app: &App,
     caller: &mut Arc<Caller>,

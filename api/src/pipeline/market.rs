@@ -17,8 +17,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum time that one of our own requests waits before a buyer's request is interrupted. The measured time of a
-/// decision by the leader is added.
+/// The maximum time that a request from the gateway's own clients waits for capacity before a marketplace buyer's
+/// request is interrupted. The measured time that the Raft leader takes for a decision is added.
 const PREEMPT_AFTER: Duration = Duration::from_millis(200);
 
 /// Finds a supplier for a request that was routed to a marketplace target.
@@ -46,7 +46,8 @@ pub(super) fn is_free_tier_spent(rejection: &Rejection) -> bool {
     matches!(rejection, Rejection::Tenant { scope, .. } | Rejection::QuotaReserved { scope, .. } if *scope == FREE_TIER)
 }
 
-/// Returns the pass headers and the deal for a call to a supplier.
+/// Creates the marketplace purchase for one call to a supplier: the headers with the signed pass, and the agreed terms.
+/// `call` is the number of the attempt within the request.
 pub(super) async fn purchase(
     app: &App,
     target: &Arc<Target>,
@@ -67,7 +68,8 @@ pub(super) async fn renew(app: &App, target: &Target) {
     }
 }
 
-/// Requests capacity. If none is available promptly, interrupts the most recent response that was sold to a buyer.
+/// Requests capacity for a request from the gateway's own clients. If none is available within `PREEMPT_AFTER`, frees
+/// capacity by interrupting the most recent response to a marketplace buyer.
 pub(super) async fn admit_with_preemption(
     app: &App,
     routed: &mut RoutedRequest,

@@ -9,11 +9,13 @@ use engine::admission::{LimitOwner, Oversize, Rejection};
 use engine::app::App;
 use ledger::model::{BucketLimit, Dimension, Spend};
 
-/// A lowered estimate is at most the limit divided by this. With the whole limit, each request would need a full
-/// bucket, and a caller could not send two short requests in a row.
+/// When an output estimate is lowered to fit a token rate limit, it is capped at the limit divided by this value. If a
+/// request reserved the whole limit, it would need a full token bucket, and a caller could not send two short requests
+/// in a row.
 const LIMIT_DIVISOR: u64 = 8;
 
-/// Returns a smaller reservation to try, or `None` if the rejection is not caused by the estimate.
+/// Returns a reservation with fewer estimated output tokens, to retry with after a token rate limit rejected `spend` as
+/// too large. Returns `None` if the gateway's output estimate did not cause the rejection.
 pub(super) fn lower_estimate(app: &App, routed: &RoutedRequest, spend: Spend, rejection: &Rejection) -> Option<Spend> {
     let Rejection::NeverFits { dimension, limit: most, owner: of, .. } = *rejection else { return None };
     if routed.read.outline.params.output_max.is_some() {
@@ -41,8 +43,8 @@ pub(super) fn with_request_size(app: &App, routed: &RoutedRequest, spend: Spend,
     Rejection::NeverFits { dimension, limit: most, owner: of, oversize }
 }
 
-/// Returns the owner's rate limit from memory. For a model, this is the limit of the model or of its target, whichever
-/// has the smaller burst.
+/// Returns the rate limit that `owner` has for `dimension`, from this node's in-memory state. For a model, this is the
+/// limit of the model or of its target, whichever has the smaller burst.
 fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: LimitOwner) -> Option<BucketLimit> {
     let estimate = &routed.read.estimate;
     let rate = Dimension::RATES.iter().position(|rate| *rate == dimension)?;
@@ -56,8 +58,9 @@ fn rate_limit(app: &App, routed: &RoutedRequest, dimension: Dimension, owner: Li
     }
 }
 
-/// Lowers the output tokens to a part of `limit`. They also stay within the burst, because a reservation above the
-/// burst is hardly refunded.
+/// Returns `spend` with its output tokens lowered to at most `limit / LIMIT_DIVISOR`, or `None` if lowering them cannot
+/// help. The result also stays within `burst` where possible, because tokens reserved beyond the burst are mostly not
+/// refunded.
 fn fit_into(spend: Spend, dimension: Dimension, limit: u64, burst: u64) -> Option<Spend> {
     let input = match dimension {
         Dimension::Tokens => spend.tokens.saturating_sub(spend.output_tokens),

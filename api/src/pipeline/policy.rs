@@ -36,11 +36,12 @@ pub(super) struct OriginalRequest {
     pub(super) name: Arc<str>,
     /// The model that `name` resolves to.
     pub(super) requested: ResolvedModel,
-    /// The transcription model, if the request transcribes speech in a realtime session.
+    /// The names of the transcription model, if the request transcribes speech in a realtime session. Otherwise empty.
     pub(super) transcribers: Vec<ModelNames>,
 }
 
-/// The policy that was applied to a request. Applying an equal policy has the same result.
+/// The guardrail rules and model restrictions that were applied to a request for one model. Applying an equal policy to
+/// the same request gives the same result.
 #[derive(Clone)]
 pub(super) struct AppliedPolicy {
     /// The model that the request was prepared for.
@@ -50,7 +51,7 @@ pub(super) struct AppliedPolicy {
     pub(super) omits_routing: bool,
 }
 
-/// A request in the form that one model may receive.
+/// A request after guardrails and model restrictions were applied for the model that will receive it.
 pub(super) struct ScreenedRequest {
     pub(super) outline: Arc<RequestOutline>,
     pub(super) body: Bytes,
@@ -111,8 +112,8 @@ impl AppliedPolicy {
 }
 
 impl ScreenedRequest {
-    /// Prepares the request for the model `found`, which was looked up by `name`. It is screened again only if the
-    /// policy differs.
+    /// Prepares the request for the model `found`, which was looked up by `name`. Guardrails run again on the original
+    /// request only if that model's policy differs from the policy already applied.
     async fn move_to(
         self,
         app: &App,
@@ -160,8 +161,9 @@ impl ScreenedRequest {
 }
 
 impl ReadRequest {
-    /// Prepares the request for the model `found`, which is charged as `model` and was looked up by `name`. After an
-    /// error, the request is unchanged.
+    /// Switches the request to the model `found`, applying that model's policy and estimating the cost again. `name` is
+    /// the name that the model was looked up by, and `model` is the name to charge. After an error, the request is
+    /// unchanged.
     ///
     /// # Errors
     /// Returns an error if the model's policy or context length does not allow the request.
@@ -193,7 +195,7 @@ impl ReadRequest {
     }
 }
 
-/// Checks the models that the request's tools name, and returns them.
+/// Checks that the caller may use each model that the request's tools specify, and returns those models.
 async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalRequest) -> Result<Vec<ModelNames>, Error> {
     let outline = original.outline.clone();
     let named = move |body: &[u8]| outline.tool_lists(body).flat_map(tool_models).collect::<BTreeSet<_>>();
@@ -212,7 +214,8 @@ async fn check_tool_models(app: &App, caller: &Caller, original: &OriginalReques
     Ok(models)
 }
 
-/// Removes the fields that could override `model` at the upstream, and reports them to the client.
+/// Removes the body fields that could make the upstream use a model other than the requested one. Returns the new
+/// outline and body, and records the removed fields so that they are reported to the client.
 async fn omit_overrides(
     app: &App,
     caller: &Caller,

@@ -130,7 +130,8 @@ fn plan_attempts(app: &App, read: &ReadRequest, conversation: Option<Conversatio
     attempts
 }
 
-/// Parses the request's outline. Also returns the body without LiteLLM's own fields, which providers would reject.
+/// Parses the body into a `RequestOutline`. Returns it with a body from which LiteLLM-specific fields are removed,
+/// because providers would reject them.
 async fn parse(
     route: &Route,
     headers: &HeaderMap,
@@ -178,7 +179,7 @@ fn choose_priority(
 }
 
 /// The model that the client requested and the model that receives the request. They differ only in a realtime session
-/// that another model accepted.
+/// that was opened on another model, such as a fallback.
 struct Resolution {
     /// The name that the client requested.
     name: Arc<str>,
@@ -186,7 +187,7 @@ struct Resolution {
     requested: ResolvedModel,
     /// The model that receives the request.
     resolved: ResolvedModel,
-    /// The names under which policy applies to `resolved`.
+    /// The names by which access and guardrail rules can refer to the model that receives the request.
     receiver: ModelNames,
 }
 
@@ -215,7 +216,8 @@ async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<
     Ok(Resolution { name: model.clone(), requested: found.clone(), resolved: found, receiver })
 }
 
-/// Returns the unscreened body for the cache key, if the request may use the response cache.
+/// Returns the request body as it is before guardrails run, for use in the response cache key. Returns `None` if the
+/// request may not use the cache.
 fn keep_for_cache(
     app: &App,
     origin: &Origin,
@@ -231,7 +233,8 @@ fn keep_for_cache(
     Some(body.clone())
 }
 
-/// Checks and returns the transcription model, if the request transcribes speech in a realtime session.
+/// If the request transcribes speech in a realtime session, checks that the caller may use the transcription model and
+/// returns its names. Returns an empty list for other requests.
 fn check_transcribers(app: &App, caller: &Caller, outline: &RequestOutline) -> Result<Vec<ModelNames>, Error> {
     match outline.kind == Some(&REALTIME_TRANSCRIPTION) {
         true => model_policy::check_secondary(app, caller, &outline.params.model),

@@ -14,7 +14,8 @@ use http::{HeaderMap, Uri};
 use std::sync::Arc;
 use store::identity::{Caller, RouteGroup};
 
-/// The time for which a request that was not queued is covered by the checks at its arrival.
+/// The time after a request's arrival beyond which its permissions are checked again before it is sent, in
+/// microseconds. A request that was queued is always checked again.
 const RECHECK_AFTER_US: u64 = 100_000;
 
 /// The parts of a request that identify its caller.
@@ -25,17 +26,19 @@ pub(super) struct PresentedCredentials {
     pub(super) end_user: Option<String>,
 }
 
-/// The next step for a request that is still allowed.
+/// The next step for a request that is still allowed after its permissions were checked again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecheckOutcome {
     Send,
-    /// The body or the limits changed. The request keeps its target and its turn, and exchanges its admission.
+    /// The request's body or limits changed, so it needs a new admission permit. It keeps its target and goes ahead of
+    /// the queue.
     Renew,
     /// The target may no longer serve the request.
     Reroute,
 }
 
-/// Returns whether the request must be checked again.
+/// Returns whether the request has waited long enough that its caller's permissions must be checked again before it is
+/// sent.
 pub(super) fn is_due(read: &ReadRequest, context: &RequestContext) -> bool {
     let has_waited =
         context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > RECHECK_AFTER_US;
@@ -109,7 +112,8 @@ async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext)
     }
 }
 
-/// Returns whether the requested name still resolves to the model that the request is about to use.
+/// Returns whether the current model configuration still leads to the model that the request is about to use.
+/// `requested` is what the client's model name resolves to now.
 fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
     let earlier = &read.original.requested;
     let is_at_primary = read.estimate.resolved.pool.label == earlier.pool.label;
@@ -136,7 +140,8 @@ fn is_target_allowed(app: &App, read: &ReadRequest, chosen: &ChosenTarget, earli
         .is_some_and(|target| caller.regions().is_none_or(|regions| target.is_in_regions(regions, &fit.resolved.model)))
 }
 
-/// Keeps the request out of the response cache, whose key was computed under the earlier policy.
+/// Stops the request from reading or writing the response cache, because its cache key was computed under a policy that
+/// has since changed.
 fn bypass_cache(read: &mut ReadRequest, context: &mut RequestContext) {
     if read.cache.take().is_some() {
         context.cache = Some("bypass");

@@ -79,7 +79,8 @@ pub(super) async fn admit_with_pings(
     pending.await
 }
 
-/// Looks up the address of the replica that a request was admitted to. Returns false if there is none.
+/// Looks up the address of the replica that admission assigned to the request, and stores it in `read`. Returns whether
+/// the replica was found.
 pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &AdmissionPermit) -> bool {
     let pool = &read.estimate.resolved.pool;
     let tried = &mut read.attempts.replicas;

@@ -8,18 +8,21 @@ use http::StatusCode;
 /// The result of an upstream call, before anything has been sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpstreamResult {
-    /// The upstream responded. The response may indicate that a retry would not help.
+    /// The upstream responded. `may_retry` is false if its `x-should-retry` header indicates that a retry would not
+    /// help.
     Response { status: StatusCode, may_retry: bool },
     /// The response had a success status but failed: a stream failed before its first token, or the body contained an
     /// error.
     Failed { status: StatusCode },
     /// The target had just closed the connection, so it did not read the request.
     Closed,
-    /// No response arrived. The request may not be repeated if its outcome is unknown.
+    /// No response arrived. `may_be_repeated` is whether the request may be retried, which can be forbidden when its
+    /// outcome is unknown.
     NoResponse { may_be_repeated: bool },
 }
 
-/// The inputs to the verdict.
+/// The facts about an upstream call that determine whether its result is delivered, or the request is resent or routed
+/// again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallFacts {
     pub(super) result: UpstreamResult,

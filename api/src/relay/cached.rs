@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
-/// The response cache's action for a request.
+/// The result of looking up a request in the response cache: serve the cached response, or store the new one.
 pub(crate) enum CacheStep {
     /// The cache contains the response and its usage.
     Hit { stored: SavedResponse, usage: Box<Usage>, cache_write_percent: [u64; 2] },
@@ -28,7 +28,7 @@ pub(crate) enum CacheStep {
     Miss(CacheWriter),
 }
 
-/// The right to store a response in the cache. Dropping it releases the right.
+/// Stores one response in the cache. It owns the claim on the cache entry, and dropping it releases that claim.
 pub(crate) struct CacheWriter {
     claim: Option<ResponseClaim>,
     /// The pool whose configuration is part of the cache key.
@@ -41,7 +41,8 @@ impl CacheWriter {
         Self { claim: Some(claim), pool, is_shortened: false }
     }
 
-    /// Wraps a response so that its body is copied as it is sent. The call sets `used` if it completes successfully.
+    /// Wraps a response so that its body is copied into the cache as it is sent. The copy is stored only if `used`
+    /// contains the call's usage, which is set when the call completes successfully.
     pub(super) fn tee_response(self, response: Response<Body>, wire: Wire, used: UsageCell) -> Response<Body> {
         let (head, body) = response.into_parts();
         let Some(claim) = &self.claim else { return Response::from_parts(head, body) };
@@ -93,7 +94,8 @@ struct ResponseCopy {
 }
 
 impl ResponseCopy {
-    /// Stores the response if it is complete. An identical request that arrives in the meantime waits for this.
+    /// Stores the copied response in the cache if it is complete. An identical request that arrives in the meantime
+    /// waits until the response is stored.
     async fn store(mut self) {
         let Some((usage, write_percent)) = self.usage_cell.get().cloned() else { return };
         let bytes = self.bytes.freeze();

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time for which a confirmation by the majority extends the deadline.
+/// The amount by which a stream's expired deadline is extended, each time, as long as a Raft majority still confirms
+/// this node.
 const DEADLINE_EXTENSION: Duration = Duration::from_secs(5);
 
 /// The time at which a stream must end.
 #[derive(Clone)]
 pub(crate) struct Deadline {
     at: Instant,
-    /// The source of the majority's confirmation, or `None` if the deadline cannot be extended.
+    /// Used to check that a Raft majority still confirms this node, which is the condition for extending the deadline.
+    /// `None` if the deadline cannot be extended.
     limit_status: Option<Arc<dyn LimitStatus>>,
 }
 

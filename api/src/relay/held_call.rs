@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The destination of a provider WebSocket, which serves every request of a realtime session.
+/// The model and target that a realtime session's provider WebSocket is connected to. Every request of the session uses
+/// them.
 #[derive(Clone, Debug)]
 pub(crate) struct RealtimeRoute {
     /// The model that the client requested. `resolved` may be a fallback for this model.
@@ -23,22 +24,25 @@ pub(crate) struct RealtimeRoute {
     /// The model that is charged.
     pub(crate) model: Arc<str>,
     pub(crate) target: Arc<Target>,
-    /// The conversation context that the provider has stored.
+    /// The size of the conversation history that the provider stores for the session, which counts as input to each
+    /// request.
     pub(crate) attachments: Attachments,
 }
 
-/// The pipeline's output for a request on a WebSocket.
+/// The route, request body and output cap that the pipeline determined for a request that is sent over a provider
+/// WebSocket.
 #[derive(Debug)]
 pub(crate) struct SocketCallInfo {
     pub(crate) route: RealtimeRoute,
     /// The request body after guardrails were applied.
     pub(crate) body: Bytes,
-    /// The output cap to send upstream. `output_max` is the worst-case output.
+    /// The output token cap to send upstream, if any. It may be lower than `output_max`, the worst-case output.
     pub(crate) cap: Option<u64>,
     pub(crate) output_max: u64,
 }
 
-/// A call that has been admitted and recorded in the journal.
+/// An admitted and journaled call that the pipeline hands over to the task that owns the WebSocket. That task must end
+/// the call.
 pub(crate) struct HeldCall {
     pub(crate) call: Call,
     pub(crate) info: SocketCallInfo,
@@ -71,7 +75,8 @@ impl HeldCall {
         response
     }
 
-    /// Takes the call from a response. Returns `None` for a rejection.
+    /// Takes the `HeldCall` out of a response's extensions. Returns `None` if the response has none, which means that
+    /// the request was rejected.
     pub(crate) fn take(reply: &mut Response<Body>) -> Option<Self> {
         reply.extensions_mut().remove::<HeldCallExtension>()?.0.lock().take()
     }

@@ -48,7 +48,8 @@ pub(super) struct Relay {
     /// The guardrail filter for the stream.
     screening: Option<Box<StreamScreener>>,
     call: Option<Call>,
-    /// The hook that ends the call when external guardrails inspect the stream.
+    /// Set if external guardrails inspect the stream. The call's settlement is then registered here, and runs once
+    /// their results are available.
     pub(super) completion: Option<DeferredCompletion>,
     id: RequestId,
     http_status: u16,
@@ -71,7 +72,7 @@ struct Reader {
     usage_injected: bool,
     /// The event parser, or `None` when OpenAI chat completions pass through unchanged.
     reader: Option<dialects::Reader>,
-    /// The endpoint type, if it has its own event format.
+    /// The endpoint type, if its stream events do not use a chat format, as with images and audio.
     kind: Option<&'static EndpointKind>,
     mode: ForwardMode,
     /// The maximum number of bytes that may be buffered until the response ends.
@@ -194,7 +195,8 @@ impl Reader {
         }
     }
 
-    /// Returns the bytes for the client: either the scanned bytes or their rewritten form.
+    /// Returns the next bytes to send to the client: `passed` unchanged in passthrough mode, and the buffered rewritten
+    /// output otherwise.
     fn client_bytes(&mut self, passed: Bytes) -> Bytes {
         if matches!(self.mode, ForwardMode::Passthrough) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
     }
@@ -320,7 +322,8 @@ impl Relay {
         Err(Bytes::from(end))
     }
 
-    /// Ends a translated stream if the upstream sent an error or an unreadable event.
+    /// Ends a translated or JSON-array stream if the upstream sent an error or an unreadable event. Returns the final
+    /// bytes for the client, or `None` if the stream continues.
     fn abort_on_error(&mut self) -> Option<Bytes> {
         if matches!(self.reader.mode, ForwardMode::Passthrough) {
             return None;
@@ -339,7 +342,8 @@ impl Relay {
         None
     }
 
-    /// Handles the upstream closing the stream.
+    /// Finishes the stream after the upstream has closed it, and settles the call. Returns any final bytes that can be
+    /// sent to the client immediately.
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
         let rest = self.scanner.finish(&mut self.reader);
@@ -360,8 +364,8 @@ impl Relay {
         self.defer_until_stored(rest)
     }
 
-    /// Delays the final bytes until the response is stored. Returns them immediately if the response is not to be
-    /// stored.
+    /// Withholds `last`, the stream's final bytes, until the response has been saved to its stored conversation. If the
+    /// response does not need to be saved, returns `last` immediately.
     fn defer_until_stored(&mut self, last: Bytes) -> Option<Bytes> {
         let whole = self
             .conversation

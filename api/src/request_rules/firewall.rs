@@ -16,8 +16,8 @@ use engine::screening::{self, ExternalFilters, RequestScreen, ResponseRules};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Returns the rules for a request that `model` receives, or `None` if no rule is active. The modes of `others` also
-/// apply.
+/// Returns the guardrail rules for a request from `caller` to `model`, or `None` if no rule is active. Rule modes that
+/// are configured for `others`, the other models involved in the request, also apply.
 ///
 /// # Errors
 /// Returns [`Error::RulesUnavailable`] while this node lacks the cluster's latest rules.
@@ -36,7 +36,8 @@ pub(crate) fn screen_for<'a>(
     })
 }
 
-/// Applies `screen` to a request. Returns the request as it may be forwarded, and the rules for its response.
+/// Runs the guardrail rules in `screen` on a request. Returns the outline and body to forward, which may be redacted,
+/// and the rules to apply to the response.
 ///
 /// The findings replace the findings of an earlier screening, and are not counted twice.
 ///

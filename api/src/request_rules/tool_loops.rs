@@ -11,7 +11,7 @@ use gateway_config::ToolLoops;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A repeated tool call in a request.
+/// A tool call that the conversation in a request repeats with identical arguments, which may indicate a loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RepeatedCall {
     /// The name of the tool.
@@ -105,8 +105,8 @@ fn is_by_user(turn: &Value) -> bool {
     is_users && (parts(turn).is_empty() || !parts(turn).iter().all(is_result))
 }
 
-/// Appends the name and arguments of each tool call in a turn. Each API format has a distinct call shape, so all shapes
-/// can be tried.
+/// Appends the name and arguments of each tool call in a conversation turn to `calls`. The tool call shapes of all API
+/// formats are tried, which is safe because they do not overlap.
 fn collect_tool_calls<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
     let functions = turn["tool_calls"].as_array().into_iter().flatten().map(|call| &call["function"]);
     let item = (turn["type"] == "function_call").then_some(turn);

@@ -22,14 +22,16 @@ pub(super) struct OwnResponses {
 
 #[derive(Clone, Debug)]
 enum Access {
-    /// The end user's ID in hexadecimal, which is empty if the request names no end user.
+    /// Access is limited to the responses of one end user. Contains that user's ID in hexadecimal, or an empty string
+    /// if the request specifies no end user.
     EndUser(String),
-    /// The key does not name end users, or the request has no way to name one.
+    /// All responses of the API key are accessible, because the key does not distinguish end users or the request has
+    /// no way to specify one.
     Key,
 }
 
 impl OwnResponses {
-    /// Returns the responses of the caller of a request that has a body.
+    /// Creates a view of the stored responses that `caller` may access, for a request that has a body.
     pub(super) fn new(store: &EncryptedConversations, caller: &Caller) -> Self {
         let access = match caller.end_user_source() {
             Some(_) => Access::EndUser(caller.user.map(hex::encode).unwrap_or_default()),
@@ -38,7 +40,8 @@ impl OwnResponses {
         Self { store: store.clone(), key_id: caller.key_id, access }
     }
 
-    /// Returns the responses of the caller of a `GET` or `DELETE` request, which can name an end user only in a header.
+    /// Creates a view of the stored responses that `caller` may access, for a `GET` or `DELETE` request. Such a request
+    /// has no body, so a key that takes its end user from the body can access all of its responses.
     pub(super) fn without_body(store: &EncryptedConversations, caller: &Caller) -> Self {
         let responses = Self::new(store, caller);
         if caller.end_user_source() == Some(END_USER_IN_BODY) {
@@ -81,7 +84,8 @@ impl OwnResponses {
         self.store.remove(self.key_id, id).await
     }
 
-    /// Returns the response without the owner field, unless it belongs to another end user.
+    /// Removes the internal field that identifies a stored response's end user, and returns the response. Returns
+    /// `None` if it belongs to another end user.
     fn filter_owned(&self, mut stored: StoredResponse) -> Option<StoredResponse> {
         let Some(rest) = stored.response.strip_prefix(FIELD_START) else { return Some(stored) };
         let (owner, fields) = rest.split_once(FIELD_END)?;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use std::ops::Range;
 
-/// Returns the final bytes, which contain `response`, with `store` set to false. Bytes that were already sent are not
-/// corrected.
+/// Finds the JSON object `response` inside `last`, the final bytes for the client, and returns `last` with that
+/// object's `store` field set to false. Bytes that were already sent are not corrected.
 pub(super) fn clear_store_flag(response: &[u8], last: Bytes) -> Bytes {
     let Some(place) = find_store_flag(response) else { return last };
     let Some(begin) = memchr::memmem::find(&last, response) else { return last };
@@ -13,7 +13,8 @@ pub(super) fn clear_store_flag(response: &[u8], last: Bytes) -> Bytes {
     Bytes::from([before, b"false", after].concat())
 }
 
-/// Returns the position of the value `true` of a JSON object's top-level `store` field.
+/// Returns the byte range of `true` in a JSON object's top-level `"store": true`, or `None` if the field is missing or
+/// has another value.
 fn find_store_flag(json: &[u8]) -> Option<Range<usize>> {
     let mut depth = 0usize;
     let mut at = 0;

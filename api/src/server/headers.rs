@@ -37,8 +37,8 @@ impl HeaderRejection {
     }
 }
 
-/// Returns whether a response is the HTTP library's own rejection of oversized headers. All other responses have a
-/// request ID.
+/// Returns whether `reply` is the bare 431 response that hyper itself writes for oversized headers. It is recognized by
+/// its missing request ID, which every response from the gateway has.
 pub(super) fn is_bare_rejection(reply: &[u8]) -> bool {
     reply.get(9..13) == Some(b"431 ") && memchr::memmem::find(reply, b"x-request-id").is_none()
 }

@@ -15,9 +15,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-/// A connection that was used more recently is never evicted, because its next request may already be on the way.
+/// The minimum idle time before a connection can be evicted. On a more recently used connection, the next request may
+/// already be on the way.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(1);
-/// One eviction closes up to this fraction of all connections, so that a burst of new clients needs few scans.
+/// One eviction pass closes at most the number of open connections divided by this value. Closing several at a time
+/// means that a burst of new clients needs few scans.
 const EVICTION_DIVISOR: usize = 64;
 const BUSY: u64 = u64::MAX;
 
@@ -48,7 +50,8 @@ impl Activity {
         (!has_streams && since_us != BUSY).then(|| Duration::from_micros(boot_us().saturating_sub(since_us)))
     }
 
-    /// Counts an HTTP/2 stream until the result is dropped.
+    /// Registers an open HTTP/2 stream on this connection. The connection does not count as idle until the returned
+    /// guard is dropped.
     pub(super) fn open_stream(self: &Arc<Self>) -> OpenStream {
         self.streams.fetch_add(1, Ordering::Relaxed);
         OpenStream(self.clone())
@@ -111,7 +114,7 @@ impl Drop for OpenStream {
     }
 }
 
-/// A response body that keeps its HTTP/2 stream counted until the body is sent.
+/// A response body that keeps its HTTP/2 connection from counting as idle until the body has been sent.
 pub(super) struct ResponseBody {
     pub(super) body: Body,
     pub(super) _stream: Option<OpenStream>,
@@ -162,12 +165,13 @@ impl hyper::rt::Timer for RequestTimer {
     }
 }
 
-/// The wait for one request's headers. hyper polls it after every read that leaves them incomplete, and drops it when
-/// they are complete.
+/// The timeout future for reading one request's headers. hyper polls it after every read that leaves the headers
+/// incomplete, and drops it when they are complete.
 struct RequestWait {
     sleep: Pin<Box<Sleep>>,
     activity: Arc<Activity>,
-    /// The header timeout, which is taken when the first byte arrives.
+    /// The timeout for reading the headers. It starts when the request's first byte arrives, and this field is then set
+    /// to `None`.
     header_timeout: Option<Duration>,
 }
 

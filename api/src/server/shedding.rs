@@ -18,10 +18,12 @@ use store::identity::Caller;
 const EXEMPT_PATHS: [&str; 7] =
     ["/health", "/metrics", "/api/", "/console", "/externalscaler.", "/oauth/", "/.well-known/"];
 
-/// Parts of the paths that accept a POST without calling a model. Usage reports do not count these requests.
+/// Path fragments that identify `POST` endpoints which do not call a model. Usage reports do not count requests to
+/// these endpoints.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
 
-/// Starts a request now, or returns the stage at which it must [`wait`].
+/// Checks a request against the node's overload protection. Returns `Ok` if it may start immediately, or else the queue
+/// stage to pass to [`wait`].
 pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
     if EXEMPT_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
         app.overload.record_exempt();
@@ -30,7 +32,8 @@ pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
     app.overload.try_start(body_bytes(request))
 }
 
-/// Waits for the request's turn. Returns the request, or the response if it was shed.
+/// Waits until the overload protection lets the request start. Returns the request in that case, or the error response
+/// if the request was shed.
 pub(super) async fn wait(
     app: &App,
     arrival: Arrival,
@@ -63,7 +66,8 @@ fn body_bytes(request: &Request) -> u64 {
     request.body().size_hint().lower()
 }
 
-/// Returns the priority that the key and the headers give. The body's `service_tier` has not been read yet.
+/// Returns the request's priority based only on its API key and headers. The body's `service_tier` is ignored because
+/// the body has not been read yet.
 fn request_priority(app: &App, caller: &Caller, request: &Request) -> Priority {
     let by_time = app.scheduled_priorities.for_caller(caller);
     priority::choose(caller, by_time, request.headers(), RequestedTier::Standard, app.priorities)

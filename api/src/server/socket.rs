@@ -40,14 +40,16 @@ pub(super) enum Version {
 pub(super) struct Socket {
     stream: TcpStream,
     timeouts: SocketTimeouts,
-    /// The bytes that were read to detect the version. The range from `replayed` to `filled` has yet to be replayed.
+    /// The bytes that were read to detect the HTTP version. They must be passed to the HTTP library again, and
+    /// `first_bytes[replayed..filled]` is the part that it has not yet read.
     first_bytes: [u8; PREFACE.len()],
     filled: usize,
     replayed: usize,
     /// The write timer, which is created when a write blocks and cleared when it proceeds.
     write_timer: Option<Pin<Box<Sleep>>>,
     header_rejection: Arc<HeaderRejection>,
-    /// The replacement for the HTTP library's response, and the number of its bytes that have been written.
+    /// The error response that is sent instead of hyper's bare 431 response for oversized headers, and the number of
+    /// its bytes written so far.
     replacement: Option<(Vec<u8>, usize)>,
     /// The connection state, which is marked as busy whenever bytes arrive.
     activity: Option<Arc<Activity>>,
@@ -69,7 +71,8 @@ impl Socket {
         }
     }
 
-    /// Marks the connection as busy whenever bytes arrive. On HTTP/1.1 they always belong to a request.
+    /// Makes the socket mark `activity` as busy whenever bytes arrive. This is for HTTP/1.1, where incoming bytes
+    /// always belong to a request.
     pub(super) fn report_reads_to(&mut self, activity: Arc<Activity>) {
         self.activity = Some(activity);
     }
@@ -104,7 +107,8 @@ impl Socket {
         Ok(Version::Http2)
     }
 
-    /// Writes the replacement for `reply`, if there is one, and reports `reply` as written.
+    /// If `reply` is hyper's bare 431 response for oversized headers, writes the gateway's full error response instead
+    /// and reports `reply` as written. Returns `None` if `reply` should be written normally.
     fn poll_write_replacement(&mut self, cx: &mut Context<'_>, reply: &[u8]) -> Option<Poll<io::Result<usize>>> {
         if self.replacement.is_none() && is_bare_rejection(reply) {
             self.replacement = Some((self.header_rejection.reply(&self.first_bytes[..self.filled]), 0));
@@ -129,7 +133,8 @@ impl Socket {
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// Replays the first bytes, and then reads from the stream.
+    /// Reads into `buf`, starting with the bytes that HTTP version detection already consumed, and continuing with the
+    /// TCP stream.
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.replayed == self.filled {
             return Pin::new(&mut self.stream).poll_read(cx, buf);

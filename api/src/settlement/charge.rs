@@ -136,7 +136,8 @@ impl Call {
         }
     }
 
-    /// Returns the status, the HTTP status and the usage that a call is charged for.
+    /// Returns the call's status for the usage record, its HTTP status (0 if there was no response), and the usage to
+    /// charge.
     fn final_usage(&self, ending: &CallEnding) -> (Status, u16, Usage) {
         let terms = &self.terms;
         let (status, http_status, mut usage) = match ending {

@@ -80,7 +80,8 @@ enum CloseReason {
     DrainingOrExpired,
 }
 
-/// The admission of a requested response. It resolves to the requesting event and the pipeline's result.
+/// A future that runs a client's request for a response through the pipeline. It resolves to the client's
+/// `response.create` event and the pipeline's result.
 type Admission = BoxFuture<'static, (Value, Response<Body>)>;
 
 struct Conversation {
@@ -90,26 +91,28 @@ struct Conversation {
     route: RealtimeRoute,
     settings: Settings,
     transcripts: Transcripts,
-    /// Whether the provider has created the session. `awaits_update` is set until it acknowledges the gateway's own
-    /// update.
+    /// Whether the provider has created the session. The separate `awaits_update` field is true while a
+    /// `session.update` sent by the gateway itself is unacknowledged.
     has_started: bool,
     awaits_update: bool,
-    /// The responses that are waiting for capacity. They move to `requested`, by event ID, once they are sent, and to
-    /// `running`, by response ID, once they start.
+    /// The requested responses that are still waiting for admission. Once a request is sent to the provider, it moves
+    /// to `requested` under its event ID. Once the response starts, it moves to `running` under its response ID.
     admitting: FuturesOrdered<Admission>,
     requested: VecDeque<(Value, RunningResponse)>,
     running: HashMap<String, RunningResponse>,
     /// The running transcriptions by item ID.
     transcribing: HashMap<String, HeldCall>,
-    /// The conversation's tokens as last reported by the provider. `new_tokens` counts the tokens added since.
+    /// The size of the conversation in tokens, as last reported by the provider. The `new_tokens` field estimates the
+    /// tokens added since that report.
     known_tokens: u64,
     new_tokens: u64,
-    /// The number of base64 characters in the provider's audio buffer. The next two fields are the start and duration
-    /// of the speech in that buffer.
+    /// The number of base64 characters in the provider's input audio buffer. `speech_started_ms` and `speech_ms` are
+    /// the start and duration of the speech detected in that buffer.
     buffered_chars: u64,
     speech_started_ms: u64,
     speech_ms: Option<u64>,
-    /// Whether a rejection was final, e.g. for an exhausted quota. The session then ends after the running responses.
+    /// Whether a request was rejected for a reason that will not go away, such as an exhausted quota. The session then
+    /// ends after the running responses complete.
     has_final_rejection: bool,
     /// Whether the session is ending, so that no more events are sent to the client.
     is_ending: bool,
@@ -256,7 +259,8 @@ impl Conversation {
         self.forward_rejection(reply, event_id).await;
     }
 
-    /// Sends the client a rejection from the pipeline. Returns whether later responses would also be rejected.
+    /// Sends the pipeline's rejection `reply` to the client as an error event. Returns true if the rejection is
+    /// permanent, so that later requests in this session would be rejected too.
     async fn forward_rejection(&mut self, reply: Response<Body>, event_id: &Value) -> bool {
         let mut event = envelope::as_socket_event(reply).await;
         event["event_id"] = self.context.app.request_ids.next().to_string().replace("req_", "event_").into();

@@ -25,8 +25,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-/// The maximum number of concurrent responses per connection. The next two constants limit the queued and remembered
-/// responses.
+/// The maximum number of concurrent responses per connection. `WAITING_MAX` limits the queued requests, and
+/// `REMEMBERED_MAX` limits the completed responses that are kept for continuation.
 const RUNNING_MAX: usize = 16;
 const WAITING_MAX: usize = 16;
 const REMEMBERED_MAX: usize = 32;
@@ -59,11 +59,13 @@ fn remove_beta_header(headers: &mut HeaderMap) {
     }
 }
 
-/// The last response of a lane.
+/// The most recent response on one lane (`stream_id`) of a WebSocket. It is kept in memory so that the next request can
+/// continue from it even if it was not stored.
 struct LastResponse {
     lane: Lane,
     id: String,
-    /// All conversation items after the stored response `stored_id`, as a JSON array.
+    /// The conversation's items as a JSON array. If the conversation continues a stored response, `stored_id`
+    /// identifies that response, and only the later items are included.
     items: Bytes,
     stored_id: Option<String>,
 }
@@ -152,7 +154,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Starts the queued requests whose lanes are free, in order.
+    /// Starts queued requests in order, skipping any whose lane (`stream_id`) already has a running response.
     fn start_queued(&mut self) {
         while self.running.len() < RUNNING_MAX
             && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.stream_id))
@@ -253,8 +255,8 @@ impl ResponseTask {
         }))
     }
 
-    /// Handles a warm-up request, with which agents send their instructions in advance. No provider is called and
-    /// nothing is charged.
+    /// Handles a warm-up request, with which agents send their instructions in advance. Sends the client an empty
+    /// response, and returns its ID and an empty list of output items. No provider is called and nothing is charged.
     async fn warm_up(&self, create: &CreateEvent) -> Result<(String, Vec<String>), Error> {
         let caller = self.context.authenticate(RouteGroup::Chat).await?;
         pipeline::find(&self.context.app, &caller, &create.model)?;

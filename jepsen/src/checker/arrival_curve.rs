@@ -22,9 +22,11 @@ use crate::db::PROMPT_TOKENS;
 use crate::history::{Arrival, Bucket, Call, Limits, RunHistory};
 use std::collections::BTreeSet;
 
-/// The guaranteed maximum delay between the last clock read and the write of the request head.
+/// The maximum delay that the gateway guarantees between checking that a request's admission is still valid and writing
+/// the request upstream, in microseconds.
 const SEND_DELAY_US: u64 = 100_000;
-/// The time after a paused node resumes within which the requests that it was about to send arrive.
+/// How long after a paused node resumes its already admitted requests can still arrive at the upstream, in
+/// microseconds. A limited number of such arrivals is exempt from the rate limit check.
 const AFTER_PAUSE_US: u64 = 250_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -33,13 +35,15 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-/// The interval with the largest excess over its allowance.
+/// The time interval in which upstream arrivals exceeded the token bucket's allowance (burst plus refill) by the most,
+/// or came closest to exceeding it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct WorstInterval {
     from_us: u64,
     to_us: u64,
     amount: u64,
-    /// The amount above B + R t, in units multiplied by 1,000,000.
+    /// The amount by which arrivals in the interval exceed the burst plus the refill during the interval, in millionths
+    /// of a token or request. It is negative if they stay within the limit.
     excess: i128,
 }
 
@@ -105,7 +109,8 @@ fn tokens(history: &RunHistory, arrival: &Arrival) -> u64 {
     arrival.tokens(PROMPT_TOKENS).min(requested_tokens(history, arrival).unwrap_or(u64::MAX))
 }
 
-/// Returns the prompt plus `max_tokens` of the request behind an arrival.
+/// Returns the maximum number of tokens that the client request behind an upstream arrival could use: its prompt tokens
+/// plus `max_tokens`. Returns `None` if the arrival is not a known chat request.
 fn requested_tokens(history: &RunHistory, arrival: &Arrival) -> Option<u64> {
     match &history.op(arrival.op?)?.call {
         Call::Chat(chat) => Some(PROMPT_TOKENS + chat.max_tokens),
@@ -113,8 +118,9 @@ fn requested_tokens(history: &RunHistory, arrival: &Arrival) -> Option<u64> {
     }
 }
 
-/// Returns the indexes of the arrivals that a paused node was about to send. These are the first arrivals after the
-/// node resumed, up to one per thread.
+/// Returns the indexes of the upstream arrivals that are exempt from the rate check because a node was paused just as
+/// it was about to send them. For each pause, these are the first arrivals after the node resumed, up to one per worker
+/// thread.
 fn late_arrivals(history: &RunHistory) -> BTreeSet<usize> {
     let mut late = BTreeSet::new();
     for fault in
@@ -153,7 +159,8 @@ fn worst_interval(limit: Bucket, events: &[(u64, u64)]) -> Option<WorstInterval>
     worst
 }
 
-/// Returns the smallest d for which the limit was respected, rounded up.
+/// Returns the time that the bucket needs to refill the excess in `worst`, in microseconds and rounded up. This is the
+/// smallest tolerance for send delays with which the rate limit counts as respected.
 fn required_slack_us(limit: Bucket, worst: &WorstInterval) -> u64 {
     let per_sec = i128::from(limit.per_sec.max(1));
     u64::try_from(worst.excess.max(0).div_euclid(per_sec) + i128::from(worst.excess.max(0) % per_sec > 0))

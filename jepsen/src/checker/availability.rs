@@ -8,7 +8,7 @@ use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Chat, Fault, Op, RunHistory, Tenant};
 use std::collections::BTreeMap;
 
-/// The time after the end of a fault during which a gap is still attributed to that fault.
+/// How long after a fault ends a period without any responses is still attributed to that fault.
 const AFTERMATH_US: u64 = 3_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -27,7 +27,8 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     std::iter::once(all).chain(ample.map(check_tenant)).collect()
 }
 
-/// Reports the longest gaps between responses to the requests that `counts` selects.
+/// Reports the longest time without a successful response, separately for each kind of fault and for fault-free
+/// periods. Only chat requests for which `counts` returns `true` are considered.
 fn longest_gaps(history: &RunHistory, name: String, counts: impl Fn(&Chat) -> bool) -> Finding {
     let started_us = history.start_us();
     let ended_us = history.stage_us("mend").unwrap_or(u64::MAX);

@@ -8,7 +8,7 @@ use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Pool, RunHistory};
 use std::collections::BTreeMap;
 
-/// The prefix that precedes the mode in the response header.
+/// The prefix of the degraded mode's name in the gateway's response header, as in `scheduling_fair_share`.
 const MODE_PREFIX: &str = "scheduling_";
 
 pub(super) const CHECKER: Checker = Checker {

@@ -9,11 +9,12 @@ use super::{Checker, Finding, Verdict};
 use crate::db::AGING_QUANTUM_MS;
 use crate::history::{Call, RunHistory};
 
-/// The bound on the 99th percentile of inversions with real processes. The machine's stall and the network time of one
-/// decision are added to the bound.
+/// The limit on the 99th percentile of priority inversion time, which is how long a request waits after a less urgent
+/// one was admitted ahead of it. The checker adds the test machine's longest stall and the network time of one
+/// admission decision to this limit.
 const BOUND_US: u64 = 10_000;
-/// The minimum number of fault-free requests needed to judge the percentile. With fewer requests, the percentile is
-/// only reported.
+/// The minimum number of requests served in fault-free periods that is needed to check the 99th percentile of priority
+/// inversion time against its limit. With fewer requests, the percentile is reported but not checked.
 const SAMPLES_MIN: usize = 300;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -87,7 +88,9 @@ pub(super) fn served_requests(history: &RunHistory, pool: &str) -> Vec<ServedReq
     history.ops.iter().filter_map(one).collect()
 }
 
-/// Returns the longest inversion that `passed` experienced. `all` must be sorted by admission time.
+/// Returns the longest priority inversion that the request `passed` suffered, in microseconds. When a less urgent
+/// request in `all` was admitted first, the inversion is the shorter of `passed`'s waits before and after that moment.
+/// `all` must be sorted by admission time.
 fn inversion_us(passed: ServedRequest, all: &[ServedRequest]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.arrived_us);
     let overtakers = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);

@@ -15,7 +15,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::hash::Hash;
 
-/// The maximum number of configurations to search. Beyond this number, the verdict is unknown.
+/// The maximum number of search states (an object state plus the set of in-progress operations already applied) that
+/// the linearizability search explores at one step. If there are more, the search gives up and the verdict is unknown.
 const CONFIGURATIONS_MAX: usize = 200_000;
 
 /// An operation and its time span. `to_us` is `None` if the end of the operation is unknown.
@@ -35,8 +36,8 @@ pub(super) enum SearchResult {
     TooManyConfigurations,
 }
 
-/// Returns whether this order explains every response and places no operation before another that had already ended
-/// when it started.
+/// Returns whether `order` is a valid linearization. Applying the operations in that order, starting from `initial`,
+/// must produce every observed result, and no operation may come before one that ended before it started.
 ///
 /// `step` returns the state after an effect, or `None` if the effect is impossible in that state.
 pub(super) fn is_linearization<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> bool {

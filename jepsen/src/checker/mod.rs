@@ -37,8 +37,8 @@ pub(crate) enum Verdict {
     Skipped,
     /// The guarantee was met.
     Valid,
-    /// A bound on latency or throughput was missed, which a busy machine can cause. It ranks below `Unknown`, so a run has this
-    /// verdict only if nothing else went wrong. It is the only failure that CI reruns.
+    /// A latency or throughput bound was missed, which a busy test machine can cause. A run has this verdict only if no
+    /// check is `Unknown` or `Invalid`. It is the only failure after which CI reruns the test.
     TimingMiss,
     /// The result could not be determined.
     Unknown,
@@ -47,7 +47,8 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the exit code of a run with this verdict. `jepsen/ci.sh` reruns after 3 only.
+    /// Returns the process exit code for a run with this verdict. `jepsen/ci.sh` reruns a test only after exit code 3,
+    /// which is `TimingMiss`.
     pub(crate) fn exit_code(self) -> u8 {
         match self {
             Self::Valid => 0,
@@ -74,7 +75,8 @@ impl Finding {
         Self { checker: checker.into(), verdict, said: message.into() }
     }
 
-    /// Returns an invalid finding that lists the first few problems, or a valid finding if there are no problems.
+    /// Returns an `Invalid` finding that lists the first five `problems`. If there are no problems, returns a `Valid`
+    /// finding with the message `otherwise`.
     fn from_problems(checker: impl Into<String>, problems: &[String], otherwise: impl Into<String>) -> Self {
         match problems {
             [] => Self::new(checker, Verdict::Valid, otherwise),
@@ -105,8 +107,9 @@ pub(crate) enum Property {
     Timing,
 }
 
-/// The checkers of timing bounds. All others check safety, including those with a deadline whose miss grants access, such as
-/// `curve` and `revocation`.
+/// The names of the checkers that verify latency or throughput bounds. All other checkers verify safety. That includes
+/// `curve` and `revocation`, which also have deadlines, because missing those deadlines lets through requests that
+/// should be rejected.
 const TIMING_CHECKERS: [&str; 2] = [inversion::CHECKER.name, utilization::CHECKER.name];
 
 impl Checker {
@@ -115,7 +118,8 @@ impl Checker {
         if TIMING_CHECKERS.contains(&self.name) { Property::Timing } else { Property::Safety }
     }
 
-    /// Checks a history and classifies the failures.
+    /// Runs this checker on a history. If it is a timing checker, its `Invalid` findings are downgraded to
+    /// `TimingMiss`.
     fn run(&self, history: &RunHistory) -> Vec<Finding> {
         let classify = |finding: Finding| match (finding.verdict, self.property()) {
             (Verdict::Invalid, Property::Timing) => Finding { verdict: Verdict::TimingMiss, ..finding },
@@ -177,8 +181,8 @@ pub(crate) fn check_all(history: &RunHistory) -> Vec<Finding> {
     findings
 }
 
-/// Runs the checkers on each cluster's history. Returns the findings for the surviving cluster, except where another
-/// cluster has a worse finding.
+/// Runs `checkers` separately on each cluster of a run in which recovery replaced the cluster. Returns the worst
+/// finding for each check, and prefers the final cluster's finding if the verdicts are equal.
 fn check_each_cluster(history: &RunHistory, checkers: &[&Checker]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for (place, cluster) in history.clusters().iter().enumerate().rev() {

@@ -11,15 +11,20 @@ use super::{Checker, Finding, Verdict};
 use crate::db::QUEUE_TIMEOUT_MS;
 use crate::history::{Call, Fault, Op, Outcome, RunHistory};
 
-/// The most that one gap between admissions adds to the progress.
+/// The cap on each gap between two less urgent admissions, when the gaps are summed to measure how long an urgent
+/// request was overtaken. The cap keeps an outage, during which nothing is admitted, from counting as overtaking.
 const GAP_US: u64 = 200_000;
-/// A node resends a waiting request within 400 ms, and the leader stops granting to a silent node after 500 ms.
+/// The maximum time for which less urgent requests may keep being admitted while a priority 0 request waits. It allows
+/// 400 ms for a node to resend a waiting request, and 500 ms for the leader to stop granting capacity to an
+/// unresponsive node.
 const PROGRESS_MAX_US: u64 = 1_000_000;
 /// The maximum time that a node needs to reconnect after a fault or an election.
 const RECONNECT_US: u64 = 3_000_000;
-/// The time for which an election can go unreported by the nodes' periodic states.
+/// The maximum delay before an election shows up in the nodes' periodically sampled states.
 const STATE_LAG_US: u64 = 1_500_000;
-/// With fewer judged orderings, the verdict is unknown. A gateway that ignores priorities fails nearly every one.
+/// The minimum number of urgent requests that must have competed with a backlog for the priority order check to be
+/// conclusive. With fewer, the verdict is unknown. A small sample is enough, because a gateway that ignores priorities
+/// fails nearly every such case.
 const SAMPLES_MIN: usize = 10;
 const TIMED_OUT: &str = "429 rate_limit_exceeded";
 
@@ -38,7 +43,9 @@ struct Wait {
     is_admitted: bool,
     from_us: u64,
     to_us: u64,
-    /// Time before `to_us` that was not spent in the queue, e.g. on a connection or a failed attempt. It may lie inside the span.
+    /// The part of the request's total time up to `to_us` that it did not spend in the queue, e.g. because it was
+    /// connecting or making a failed attempt. Some of that time may fall between `from_us` and `to_us`, so the checker
+    /// allows for it.
     elsewhere_us: u64,
 }
 
@@ -88,7 +95,8 @@ fn check_pool(history: &RunHistory, pool: &str) -> Finding {
     Finding { said: format!("{summary}; {}", finding.said), ..finding }
 }
 
-/// Returns the wait of a request for this pool that was admitted or timed out in the queue.
+/// Returns the time span that the operation `op` spent in the queue of `pool`. Returns `None` unless `op` is a chat
+/// request for that pool that was admitted or timed out in the queue.
 fn wait(op: &Op, pool: &str) -> Option<Wait> {
     let Call::Chat(chat) = &op.call else { return None };
     if chat.model != pool {
@@ -115,13 +123,16 @@ fn wait(op: &Op, pool: &str) -> Option<Wait> {
     })
 }
 
-/// Sums the capped gaps between admissions, which must be in order.
+/// Returns how long the gateway was actively admitting the given requests, in microseconds. This is the sum of the gaps
+/// between consecutive admissions, each capped at `GAP_US` so that outages barely count. The admissions must be sorted
+/// by time.
 fn progress_us<'a>(admissions: impl Iterator<Item = &'a Wait> + Clone) -> u64 {
     let gaps = admissions.clone().zip(admissions.skip(1));
     gaps.map(|(first, next)| (next.to_us - first.to_us).min(GAP_US)).sum()
 }
 
-/// Returns whether there was no election, and no fault on the request's node or the leader, around the request's wait.
+/// Returns whether the request's node can be assumed to have been in contact with the leader while the request waited.
+/// That is the case if, around that time, there was no election and no fault affected the node or the leader.
 fn is_connected(history: &RunHistory, request: &Wait) -> bool {
     let from_us = request.from_us.saturating_sub(RECONNECT_US);
     let to_us = request.to_us + STATE_LAG_US;

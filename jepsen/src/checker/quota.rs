@@ -43,7 +43,8 @@ fn check_quota(history: &RunHistory, quota: &Quota) -> Finding {
     Finding::new(format!("quota {key}"), verdict, format!("usage records charge {charged} of {limit} {unit}, {rest}"))
 }
 
-/// Returns the tokens that the keys' requests were charged beyond their own caps.
+/// Returns the number of tokens that requests with the API keys `keys` were charged beyond their own maximum, which is
+/// the prompt plus `max_tokens`.
 ///
 /// This happens if the upstream reports more, or if it reports nothing and the gateway counts the tokens itself. The
 /// usage records contain the full amount. The ledger contains only what the node could report before it died, and

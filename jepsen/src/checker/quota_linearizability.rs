@@ -20,16 +20,19 @@ pub(super) const CHECKER: Checker =
 
 #[derive(Clone, Copy, Debug)]
 enum Effect {
-    /// A granted request. Contains the number of tokens that uncertain refills may have added.
+    /// A request that the quota admitted. The value is the number of tokens that refills with an unknown outcome may
+    /// have added to the quota by then.
     Grant(i64),
-    /// A rejected request. Contains the number of tokens that uncertain requests may have consumed.
+    /// A request that was rejected for insufficient quota. The value is the number of tokens that requests with a
+    /// failed or unknown outcome may have consumed by then.
     Reject(i64),
     Refill(i64),
 }
 
 const REQUEST_TOKENS: i64 = PURSE_REQUEST_TOKENS.cast_signed();
 
-/// Applies an effect to the balance. `left` is the balance if no uncertain operation took effect.
+/// Returns the quota's token balance after `effect`, or `None` if the effect is impossible with that balance. `left` is
+/// the balance before the effect, not counting operations whose outcome is unknown.
 fn step(left: &i64, effect: &Effect) -> Option<i64> {
     match *effect {
         Effect::Grant(uncertain) => (left + uncertain >= REQUEST_TOKENS).then_some(left - REQUEST_TOKENS),

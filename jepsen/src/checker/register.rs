@@ -38,7 +38,8 @@ fn step(value: &u64, known: &VersionedEffect) -> Option<u64> {
     }
 }
 
-/// Returns whether every response has a version and the version order is a valid linearization.
+/// Returns whether sorting the register's operations by the version number in their responses yields a valid
+/// linearization. Returns `false` if any operation has no version.
 fn is_version_order_valid(initial: u64, spans: &[Span<VersionedEffect>]) -> bool {
     let mut order: Vec<&Span<VersionedEffect>> = spans.iter().collect();
     // A write comes before the reads that saw its version.
@@ -115,8 +116,8 @@ fn spans(history: &RunHistory, register: &Register) -> Vec<Span<VersionedEffect>
     drop_unobserved_writes(history.ops.iter().filter_map(span).collect())
 }
 
-/// Removes writes with an unknown outcome whose value was never observed. Such writes can be treated as never having
-/// happened, and each open write doubles the number of configurations.
+/// Removes writes whose outcome is unknown and whose value no other operation observed. They can safely be treated as
+/// never having happened, and each one would double the number of states that the linearizability search explores.
 fn drop_unobserved_writes(spans: Vec<Span<VersionedEffect>>) -> Vec<Span<VersionedEffect>> {
     let seen: HashSet<u64> = spans
         .iter()

@@ -42,7 +42,8 @@ fn check(history: &RunHistory) -> Vec<Finding> {
     vec![Finding::from_problems("returned", &problems, summary)]
 }
 
-/// Returns whether the returned node responded to the operation. A rejection counts as a response.
+/// Returns whether `op` got a response from `returned`, a node that came back after its cluster was replaced, before
+/// that node exited. A rejection counts as a response.
 fn has_responded(returned: &ReturnedNode, op: &Op) -> bool {
     let is_reply = match &op.outcome {
         Outcome::Ok(_) => true,

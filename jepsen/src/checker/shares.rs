@@ -13,14 +13,17 @@ use crate::history::{Arrival, Call, Chat, Limits, Op, RunHistory};
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// The delay above which a request is considered to be waiting for capacity rather than for the machine.
+/// The delay between sending a request and its arrival at the upstream above which the request counts as having queued
+/// for capacity. Shorter delays are attributed to normal processing on the test machine.
 const WAIT_THRESHOLD_US: u64 = 100_000;
-/// The longest gap between two waiting requests for which the bucket retains the tokens that it gains in between.
+/// The longest gap between two queued requests that still counts as continuous excess demand for a rate limit. The
+/// token bucket saves up what it refills during such a short gap, so no capacity is lost.
 const DEMAND_GAP_US_MAX: u64 = 1_000_000;
-/// The time for which a slot may legitimately be idle between a response and the same clients' next request.
+/// The longest gap between two queued requests that still counts as continuous excess demand for a concurrency limit.
+/// It allows for the time between a client's response and its next request.
 const SLOT_TURNAROUND_US: u64 = 100_000;
-/// The shortest window in which a share can be measured to within 5%. `URGENT_REQUESTS_MIN` is the equivalent minimum number of
-/// urgent requests.
+/// The minimum duration of excess demand that is needed to measure a limit's utilization to within 5%. Shorter windows
+/// are not measured.
 const WINDOW_US_MIN: u64 = 4_000_000;
 const URGENT_REQUESTS_MIN: usize = 20;
 /// The resource that a limit applies to.
@@ -33,7 +36,8 @@ pub(crate) enum Kind {
     Tokens,
     /// Concurrent requests.
     Slots,
-    /// Requests with the highest priority. This kind has no limit.
+    /// Requests with the highest priority. This is not a limit: the measurement is the percentage of such requests that
+    /// were served.
     Urgent,
 }
 
@@ -42,7 +46,8 @@ impl Kind {
     pub(crate) const ALL: [Self; 4] = [Self::Requests, Self::Tokens, Self::Slots, Self::Urgent];
 }
 
-/// A number of units that were in use during a time span. For rate limits, the span is a single instant.
+/// The consumption of a limited resource during a time span: `units` concurrency slots in use, or `units` requests or
+/// tokens consumed. For rate limits, the span is a single instant.
 #[derive(Clone, Copy, Debug)]
 struct UsageSpan {
     from_us: u64,
@@ -67,7 +72,8 @@ pub(super) struct LimitUsage {
 }
 
 impl LimitUsage {
-    /// Measures every contended limit, and also its urgent requests if they are mixed with other priorities.
+    /// Measures the usage of every limit that the workload is meant to saturate. If a limit's traffic mixes priority 0
+    /// with other priorities, also adds an entry that measures how many priority 0 requests were served.
     pub(super) fn measure_all(history: &RunHistory) -> Vec<Self> {
         let arrived: HashMap<u64, u64> =
             history.arrivals.iter().filter_map(|(at_us, arrival)| Some((arrival.op?, *at_us))).collect();
@@ -146,8 +152,9 @@ impl LimitUsage {
         })
     }
 
-    /// Returns the served percentage of the allowance in a window, after deducting `off_us` from the window. Returns
-    /// `None` if the share cannot be measured.
+    /// Returns the amount served in a time window, as a percentage of what the limit allowed while demand exceeded it.
+    /// `off_us` is the time for which no service is expected, such as an election. Returns `None` if there is too
+    /// little data or the test machine was too slow.
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
             let outline = self.urgent_starts_us.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
@@ -170,8 +177,9 @@ impl LimitUsage {
         Some(100.0 * served / (self.limit as f64 * counted_us as f64 / 1e6))
     }
 
-    /// Returns the size of the largest request as a percentage of the window's allowance. Whether that request arrives
-    /// just before or just after the end of the window is a matter of chance.
+    /// Returns the size of the largest request in a time window, as a percentage of what the rate limit allows in that
+    /// window. It serves as the measurement tolerance, because a request can arrive just before or just after the end
+    /// of the window by chance.
     pub(super) fn largest_request_percent(&self, (from_us, to_us): (u64, u64)) -> f64 {
         if !matches!(self.kind, Kind::Requests | Kind::Tokens) {
             return 0.0;
@@ -197,7 +205,8 @@ impl LimitUsage {
     }
 }
 
-/// The client demand for a limit on nodes that were able to serve it.
+/// The client requests that count toward one limit, and the periods in which they waited. Requests to a node that had a
+/// fault are excluded.
 struct Demand<'a> {
     ops: Vec<(&'a Op, &'a Chat)>,
     /// The start and end of the wait of each request that was not served immediately.

@@ -13,12 +13,13 @@ use crate::db::REQUEST_MS_MAX;
 use crate::history::{Arrival, POWER_LOSS, RunHistory};
 use std::collections::BTreeMap;
 
-/// The time that a reconnected node needs to detect and report completed requests.
+/// The time that a node needs after a fault ends to notice which of its requests have completed, and to report them so
+/// that their concurrency slots are released.
 const REPORT_DELAY_US: u64 = 500_000;
-/// The lease duration, during which a node may still start requests. Ledger time stops while a majority has no power,
-/// so the whole lease remains when the majority returns.
+/// The duration of a node's capacity lease, during which it may still start requests. The ledger's clock stops while a
+/// majority of nodes has no power, so a full lease period must still pass after they return.
 const LEASE_US: u64 = 2_500_000;
-/// The length of the spans for which request latency is measured.
+/// The length of the time buckets in which the median latency of unqueued requests is computed, in microseconds.
 const SPAN_US: u64 = 5_000_000;
 /// The latency of unqueued requests above which the machine is too slow for slot usage to be measured.
 const LATENCY_US_MAX: u64 = 250_000;
@@ -31,7 +32,8 @@ pub(super) struct SlotUsage {
     pub(super) slots: u64,
 }
 
-/// The median latency from client to upstream of requests that did not queue, for each time span.
+/// The median client-to-upstream latency of requests that did not queue, in microseconds, keyed by the index of each
+/// `SPAN_US` time bucket. It indicates how loaded the test machine was.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BaseLatency(BTreeMap<u64, u64>);
 
@@ -51,7 +53,8 @@ impl BaseLatency {
         Self(all.into_iter().map(|(span, latencies)| (span, median(latencies))).collect())
     }
 
-    /// Returns whether the machine kept up with the load between two times.
+    /// Returns whether the median latency of unqueued requests stayed within `LATENCY_US_MAX` from `from_us` to
+    /// `to_us`, which shows that the test machine was not overloaded.
     pub(super) fn is_low(&self, from_us: u64, to_us: u64) -> bool {
         self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, latency_us)| *latency_us <= LATENCY_US_MAX)
     }

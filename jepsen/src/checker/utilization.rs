@@ -18,17 +18,21 @@ use std::collections::BTreeMap;
 
 /// The guaranteed utilization, in percent.
 const GUARANTEED_PERCENT: f64 = 95.0;
-/// The time after which a repaired fault must have no more effect.
+/// The time that the gateway is allowed for recovery after a fault is repaired. After it, full utilization is required
+/// again.
 const RECOVERY_US: u64 = 5_000_000;
-/// The maximum length of the windows before and after a fault. Traffic outside them is unrelated to the fault.
+/// The maximum length of the windows in which utilization is measured before and after a fault. Traffic further from
+/// the fault says nothing about its effect.
 const WINDOW_US_MAX: u64 = 20_000_000;
 /// The warm-up time at the start of a run, during which clients start one by one and buckets are full.
 const WARM_UP_US: u64 = 4_000_000;
 /// The duration of an election, during which no capacity is granted.
 const ELECTION_US: u64 = 1_000_000;
-/// The allowance for the capacity that a node had leased when a fault hit, and for the node's downtime.
+/// The time that is deducted from a measurement window during a fault, to allow for capacity that is unavoidably lost:
+/// what the failed node had leased, and the refill that is missed while a restarting leader is down.
 const LOST_CAPACITY_US: u64 = 1_000_000;
-/// The name prefix of the nemeses under which no gateway could serve requests.
+/// The name prefix of the nemeses that break the upstream provider. No gateway can serve requests during those faults,
+/// so utilization is not guaranteed then.
 const UPSTREAM: &str = "upstream";
 
 pub(super) const CHECKER: Checker = Checker {
@@ -60,7 +64,8 @@ pub(crate) struct Share {
     limit: String,
     window: (u64, u64),
     pub(crate) percent: Option<f64>,
-    /// The served percentage after allowing for the cost of the fault and for one more request.
+    /// The utilization that is compared with the guarantee, in percent. It is `percent` adjusted for the capacity that
+    /// the fault unavoidably costs, plus a tolerance of one request.
     adjusted_percent: Option<f64>,
     /// Whether the utilization guarantee applies to this window.
     is_guaranteed: bool,
@@ -119,8 +124,8 @@ fn check_limit(name: &str, shares: &[Share]) -> Finding {
     )
 }
 
-/// Returns the served share of each contended limit before, during and after each fault. For a run without faults,
-/// returns the share over the whole run.
+/// Returns the utilization of each saturated limit before, during and after each fault. For a run without faults,
+/// returns the utilization over the whole run.
 pub(crate) fn shares(history: &RunHistory) -> Vec<Share> {
     let limits = LimitUsage::measure_all(history);
     let mut shares = Vec::new();
@@ -190,8 +195,9 @@ fn window_after(history: &RunHistory, fault: &Fault) -> Option<(u64, u64)> {
     Some((from_us, end_us(history).min(from_us.saturating_add(WINDOW_US_MAX)).min(next_us)))
 }
 
-/// Returns all other faults, except those that affect no node, such as database faults. A fault that missed does not
-/// list its nodes and is included, because it may have had an effect.
+/// Returns the faults other than `fault` that could disturb a utilization measurement. Faults that affect no node, such
+/// as database faults, are excluded. Faults that were not confirmed to take effect are included, because their nodes
+/// are unknown and they may still have had an effect.
 fn other_faults<'a>(history: &'a RunHistory, fault: Option<&'a Fault>) -> impl Iterator<Item = &'a Fault> {
     let is_other = move |other: &&Fault| fault.is_none_or(|fault| !std::ptr::eq(*other, fault));
     let is_felt = |other: &&Fault| {

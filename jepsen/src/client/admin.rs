@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which a database may be too busy to respond to a query after it has received all pending writes.
+/// How long to retry an admin API read that returns 503. The database can be too busy to respond for a while after it
+/// has received a backlog of writes.
 const DATABASE_BUSY_TIMEOUT: Duration = Duration::from_secs(40);
 const PAGE_SIZE: usize = 1_000;
 
@@ -61,7 +62,8 @@ impl Admin {
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 
-    /// Reads data from the database through the first node.
+    /// Sends a GET request for `path` to the first node's admin API and returns the JSON response. Retries while the
+    /// node returns 503 because the database is unavailable.
     ///
     /// # Errors
     /// Returns an error if the database stays unavailable or the request is rejected.
@@ -162,7 +164,8 @@ impl Admin {
         }
     }
 
-    /// Reads one limit of a pool. A failed read is a definite failure, because reads change nothing.
+    /// Reads one limit of a pool, and its version, from `node`. Any error is reported as `Outcome::Fail` rather than
+    /// `Outcome::Unknown`, because a read has no side effects.
     pub(crate) async fn limit(&self, node: &Node, register: &Register) -> Outcome {
         match self.request(node, reqwest::Method::GET, &format!("/pools/{}", register.pool), None).await {
             Ok((200, reply)) => match reply["version"].as_u64() {

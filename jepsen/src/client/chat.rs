@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 /// request is unknown.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The retry interval, in which a key's rate limit partly refills.
+/// The delay before a rate-limited quota query is retried, which lets the API key's rate limit partly refill.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The response header that reports the mode of a node that cannot reach a majority.
@@ -25,13 +25,14 @@ const SESSION_HEADER: &str = "x-tokligence-session";
 /// The tokens that the gateway counts for a message in addition to its text.
 const FRAME_TOKENS: u64 = 12;
 
-/// The size of the request that queries the remaining quota: one prompt and one output token.
+/// The token count of the minimal chat request that is sent only to read the remaining quota from the response headers:
+/// the standard prompt plus one output token.
 pub(crate) const PROBE_TOKENS: u64 = PROMPT_TOKENS + 1;
 
 /// The number of tokens in a purse (a test quota) at the start of a run.
 pub(crate) const PURSE_TOKENS: u64 = 1_500;
 
-/// The number of tokens that each request reserves from a purse and uses.
+/// The number of tokens that each request in the quota linearizability workload reserves from its quota and then uses.
 pub(crate) const PURSE_REQUEST_TOKENS: u64 = 100;
 
 /// The part of `PURSE_REQUEST_TOKENS` that is output tokens.
@@ -41,7 +42,8 @@ pub(crate) const PURSE_OUTPUT_TOKENS: u64 = PURSE_REQUEST_TOKENS - PROMPT_TOKENS
 #[derive(Clone, Debug)]
 pub(crate) struct ChatClient {
     http: reqwest::Client,
-    /// The links that requests take, unless the client always connects directly.
+    /// The simulated network links that add delay and TLS to this client's requests, or `None` if the client always
+    /// connects to nodes directly.
     links: Option<Arc<ExternalLinks>>,
 }
 
@@ -54,7 +56,8 @@ impl ChatClient {
         Ok(Self { http: super::http()?, links: None })
     }
 
-    /// Creates a client whose chat requests are subject to the run's delay and TLS.
+    /// Creates a client that sends its chat requests through `links`, which apply the test run's simulated network
+    /// delay and TLS settings.
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.
@@ -64,8 +67,9 @@ impl ChatClient {
         Ok(Self { http, links: Some(links) })
     }
 
-    /// Returns a key's remaining quotas and budgets, read from the given response headers of one more request of
-    /// [`PROBE_TOKENS`] tokens.
+    /// Reads an API key's remaining quotas and budgets by sending a minimal chat request of [`PROBE_TOKENS`] tokens.
+    /// Returns the value of each response header in `headers`, in order. `name` is the key's name and `key` is its
+    /// secret.
     ///
     /// The values are `None` if the request is rejected because less than that amount remains.
     ///

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::net::TcpListener;
 
-/// The port that is bound on a block's last address to mark the block as claimed.
+/// The port on which a run listens, at address `.254` of its block of loopback addresses, to keep concurrent runs from
+/// claiming the same block.
 const GUARD_PORT: u16 = 7080;
 const HTTP_PORT: u16 = 8081;
 const PEER_PORT: u16 = 7081;

@@ -26,8 +26,8 @@ struct ClockSkew {
 }
 
 impl Clocks {
-    /// Creates the clocks of a machine with a distinct boot time, and with a boot clock that drifts within the
-    /// supported bound.
+    /// Creates the simulated clocks of the node with the ID `node`. Its boot clock gets an offset that is unique to the
+    /// node, and a drift of 450 ppm, which is within what the gateway supports.
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.

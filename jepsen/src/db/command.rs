@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// The command timeout, which is longer than any command waits for a cluster under load.
+/// The timeout for one CLI command. It is longer than the CLI's own timeouts for a cluster under load.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The exit code and output of a command.

@@ -14,10 +14,12 @@ pub(crate) const ADMIN_KEY: &str = "adm_jepsen-only-0123456789abcdef0123456789ab
 /// The maximum time that a request waits in a queue.
 pub(crate) const QUEUE_TIMEOUT_MS: u64 = 4_000;
 
-/// The name of the sabotage that disables priorities in the configuration.
+/// The name of a deliberate defect for self-tests that turns off priority scheduling in the nodes' configuration, to
+/// verify that the checkers notice.
 pub(crate) const NO_PRIORITY: &str = "no-priority";
 
-/// The maximum duration of a request. The permits of a lost machine stay unavailable for this long.
+/// The maximum duration of a request, in milliseconds. After a machine is lost, the concurrency slots of its requests
+/// stay reserved for this long.
 pub(crate) const REQUEST_MS_MAX: u64 = 12_000;
 
 /// The waiting time after which a request gains one priority level.
@@ -34,7 +36,7 @@ const GENERATIONS: u64 = 30;
 pub(crate) struct Binaries {
     /// The gateway server.
     pub(crate) gatewayd: PathBuf,
-    /// The CLI, which only the operator nemeses need.
+    /// The path of the `gateway` CLI. It is needed only by nemeses that simulate operator actions.
     pub(crate) gateway: PathBuf,
     /// The previous build of the gateway, if available.
     pub(crate) previous: Option<PathBuf>,
@@ -57,11 +59,12 @@ pub(crate) struct Setup {
     pub(crate) with_postgres: bool,
     /// Whether the run uses Redis.
     pub(crate) with_redis: bool,
-    /// The distances that apply for the whole run.
+    /// The simulated network latencies that apply for the whole run.
     pub(crate) distances: Distances,
     /// Whether every link uses TLS.
     pub(crate) tls: bool,
-    /// Whether every external link has a proxy, so that a nemesis can delay it.
+    /// Whether the nodes' connections to clients, the provider and the data stores go through proxies, so that a
+    /// nemesis can add latency to them.
     pub(crate) with_proxies: bool,
     /// Whether each node has simulated clocks. Only the test build supports them.
     pub(crate) with_clocks: bool,
@@ -189,7 +192,8 @@ pub(super) fn node_file(
     text
 }
 
-/// Returns the time zone in which it is currently about noon, so that no day or month ends during a run.
+/// Returns a time zone in which it is currently about noon. The nodes use it for quotas, so that no daily or monthly
+/// quota resets during a run.
 fn noon_time_zone() -> String {
     let hour = i64::try_from(clock::wall_us() / 3_600_000_000 % 24).unwrap_or(12);
     // These zones are named after the offset that converts local time to UTC.

@@ -49,7 +49,8 @@ pub(crate) fn unsupported_reason() -> Option<String> {
     }
 }
 
-/// Compiles the shim, which all nodes share.
+/// Compiles `shim/disk.c`, the `LD_PRELOAD` library that simulates disk faults, into `dir` and returns the library's
+/// path. All nodes use the same library.
 ///
 /// # Errors
 /// Returns an error if compilation fails.
@@ -83,8 +84,9 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Returns the environment variables for one start of the gateway. Each start gets a separate undo log, because a
-    /// kill can truncate the last record of a log.
+    /// Returns the environment variables that make the next gateway process use this simulated disk. Each process gets
+    /// a new log of the writes to undo on power loss, because a killed process can leave its log with a truncated last
+    /// record.
     pub(super) fn env(&self) -> Vec<(String, String)> {
         let undo = self.undo.join(format!("{:06}", self.logs().len()));
         let text = |path: &Path| path.display().to_string();
@@ -198,8 +200,8 @@ fn read(bytes: &[u8]) -> Vec<Record> {
     records
 }
 
-/// Returns the writes that no completed sync covers, in order and grouped by inode. Sync numbers restart with each
-/// start of the gateway.
+/// Returns the writes that were not made durable by a completed sync, grouped by inode and in order. `lives` contains
+/// one undo log per gateway process. The logs are kept apart because each process numbers its syncs from the start.
 fn unsynced_writes(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
     let mut open: BTreeMap<u64, Vec<(usize, &Record)>> = BTreeMap::new();
     let mut started_syncs = BTreeMap::new();

@@ -58,7 +58,7 @@ pub(crate) struct Db {
     pub(crate) binaries: Binaries,
     /// The network between the nodes.
     pub(crate) fabric: Fabric,
-    /// The links to clients, the provider and the stores.
+    /// The simulated network links between the nodes and the clients, the upstream provider, PostgreSQL and Redis.
     pub(crate) external: Arc<ExternalLinks>,
     /// The private addresses of the run.
     addresses: AddressBlock,

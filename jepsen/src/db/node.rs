@@ -200,7 +200,8 @@ impl Node {
         self.claimed.store(false, Ordering::Release);
     }
 
-    /// Directs clients to other nodes until the node is released, as a load balancer does when a node is not ready.
+    /// Makes test clients send their requests to other nodes until `release` is called. This simulates a load balancer
+    /// that stops routing to a node that is not ready.
     pub(crate) fn divert_clients(&self) {
         self.diverted.store(true, Ordering::Relaxed);
     }

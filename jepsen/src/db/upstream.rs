@@ -15,7 +15,8 @@ use tokio::sync::Mutex;
 /// The header that identifies a request's operation at the upstream.
 pub(crate) const OP_HEADER: &str = "x-jepsen-op";
 
-/// The header that makes the upstream fail a request, in pools that have `breaks` set.
+/// The request header that makes the scripted upstream respond with HTTP 500. It takes effect only for pools that have
+/// `breaks` set.
 pub(crate) const FAILS_HEADER: &str = "x-jepsen-fails";
 
 /// The number of tokens in every prompt that the harness sends. The gateway counts one token per byte.
@@ -29,11 +30,12 @@ pub(crate) struct Upstream {
     http: reqwest::Client,
     child: Mutex<Option<Child>>,
     pools: Vec<Pool>,
-    /// Held during a collection, so that the final one waits for any that is still in progress.
+    /// The lock that serializes calls to `collect`, so that the final collection of upstream requests waits for an
+    /// earlier one that is still in progress.
     collecting: Mutex<()>,
 }
 
-/// A request as reported by the upstream's control route.
+/// A request that the scripted upstream received, as reported by its `/_control/take` endpoint.
 #[derive(Debug, Deserialize)]
 struct Call {
     model: String,
@@ -93,8 +95,7 @@ impl Upstream {
         self.script(&script(&self.pools, &[])).await
     }
 
-    /// Makes the upstream send each of the given responses the specified number of times, and then respond normally
-    /// again.
+    /// Makes the upstream send each `(count, response)` in `replies` that many times, and then respond normally again.
     ///
     /// # Errors
     /// Returns an error if the upstream rejects the script.
@@ -156,7 +157,9 @@ impl Upstream {
     }
 }
 
-/// Builds the upstream's script. Each pool has its own response time, and each request specifies its own token count.
+/// Builds the JSON rules that define how the scripted upstream responds, including each pool's response time. `first`
+/// lists `(count, response)` pairs to send before normal responses resume. Output token counts are not in the script,
+/// because each request specifies its own.
 fn script(pools: &[Pool], first: &[(u64, Value)]) -> Value {
     let rule = |pool: &Pool| {
         json!({"model": pool.name, "reply": {

@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// The name prefix of the far device of a delayed link. The node's ID follows the prefix.
+/// The name prefix of the tap device at the bridge end of a node's delayed link, as opposed to the device at the node's
+/// end. The full name is the prefix followed by the node's ID.
 const FAR_DEVICE_PREFIX: &str = "far";
 const POLLS_MAX: u32 = 500;
 

@@ -15,10 +15,11 @@ use tokio_rustls::TlsAcceptor;
 const PROVIDER_PORT: u16 = 9443;
 const POSTGRES_PORT: u16 = 6432;
 const REDIS_PORT: u16 = 6380;
-/// Clients reach node N at this port plus N.
+/// The base port of the proxies between clients and nodes. The proxy for node N listens on `CLIENTS_PORT + N`.
 const CLIENTS_PORT: u16 = 8440;
 
-/// The external links of a run.
+/// The simulated network links that leave the cluster: from clients to the nodes, and from the nodes to the provider,
+/// PostgreSQL and Redis.
 #[derive(Debug)]
 pub(crate) struct ExternalLinks {
     pub(crate) certificates: Certificates,
@@ -30,7 +31,8 @@ pub(crate) struct ExternalLinks {
     tls: bool,
 }
 
-/// One external link. It has a proxy only if the run needs delay or TLS on it.
+/// One network link between the cluster and a client, the provider or a data store. Traffic goes through a proxy only
+/// if the run needs to add delay or TLS to the link.
 #[derive(Debug)]
 pub(crate) struct ExternalLink {
     target: SocketAddr,
@@ -86,7 +88,8 @@ impl ExternalLinks {
         link.proxy.as_ref().filter(|_| self.tls || is_far).map(|proxy| format!("https://{}", proxy.address))
     }
 
-    /// Raises each link to at least this distance. The default restores the run's distances.
+    /// Raises the latency of each external link to at least its value in `distances`. Passing `Distances::default()`
+    /// restores the run's baseline latencies.
     pub(crate) fn raise_latency(&self, distances: &Distances) {
         self.provider.responses.raise_latency(latency(distances.provider));
         self.postgres.responses.raise_latency(latency(distances.postgres));
@@ -94,7 +97,8 @@ impl ExternalLinks {
         self.clients.iter().for_each(|link| link.responses.raise_latency(latency(distances.clients)));
     }
 
-    /// Returns how many chunks were delayed beyond the run's distances.
+    /// Returns how many chunks of data on the external links were delayed by more than the run's baseline latency,
+    /// which shows whether a latency fault had any effect.
     pub(crate) fn delayed_chunks(&self) -> u64 {
         let links = [&self.provider, &self.postgres, &self.redis].into_iter().chain(&self.clients);
         links.map(|link| link.responses.affected_count()).sum()

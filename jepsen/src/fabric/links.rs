@@ -16,13 +16,14 @@ use std::sync::Arc;
 pub(crate) struct Links {
     /// The folder of the nodes' certificates, if they use TLS.
     pub(super) certificates: Option<PathBuf>,
-    /// The traffic directions, keyed by sender and receiver.
+    /// The delay and partition state of each one-way path between two nodes, keyed by the sender's and the receiver's
+    /// node IDs.
     directions: BTreeMap<(u64, u64), Arc<Direction>>,
     /// The proxies, keyed by the connecting node and the destination node.
     links: BTreeMap<(u64, u64), Link>,
 }
 
-/// Returns the latency of each direction: half of the round trip.
+/// Converts a link's round-trip time and jitter to the latency of one direction, which is half of each.
 fn one_way(distance: Distance) -> Latency {
     Latency { fixed_us: distance.round_trip_ms * 500, jitter_us: distance.jitter_ms * 500 }
 }
@@ -73,12 +74,12 @@ impl Links {
         }
     }
 
-    /// Raises every link to at least this distance.
+    /// Raises the latency of every link between nodes to at least the round-trip time and jitter in `distance`.
     pub(super) fn raise_latency(&self, distance: Distance) {
         self.directions.values().for_each(|direction| direction.raise_latency(one_way(distance)));
     }
 
-    /// Unblocks all traffic and restores the run's distance.
+    /// Removes all partitions between nodes and restores the run's baseline latency.
     pub(super) fn heal(&self) {
         self.directions.values().for_each(|direction| direction.set_cut(false));
         self.raise_latency(Distance::default());

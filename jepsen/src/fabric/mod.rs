@@ -24,7 +24,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Which fabric a run was asked for.
+/// The requested way to simulate the network between nodes: Linux network namespaces or TCP proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum FabricKind {
     /// Namespaces where this machine can have them, else proxies.
@@ -60,8 +60,8 @@ impl Fabric {
         Ok(Self::Proxies(Links::open(setup.nodes, addresses, setup.distances.nodes, certificates)?))
     }
 
-    /// Returns the address that a node uses to connect to a peer, if that differs from the peer's address in the
-    /// cluster.
+    /// Returns the address of the proxy through which node `from` must connect to node `to`, or `None` if nodes connect
+    /// directly.
     pub(crate) fn dial_address(&self, from: u64, to: u64) -> Option<SocketAddr> {
         match self {
             Self::Proxies(links) => links.dial_address(from, to),
@@ -126,7 +126,8 @@ impl Fabric {
         Ok(())
     }
 
-    /// Raises the distance between all nodes to at least `distance`. The default value restores the run's distance.
+    /// Raises the latency between all nodes to at least the round-trip time and jitter in `distance`. Passing
+    /// `Distance::default()` restores the run's baseline latency.
     ///
     /// # Errors
     /// Returns an error if this machine cannot add network delay.
@@ -155,8 +156,8 @@ impl Fabric {
         Ok(())
     }
 
-    /// Returns the amount of traffic that has been blocked or delayed on all links. A partition that blocked no traffic
-    /// had no effect.
+    /// Returns the total number of packets, chunks or connections that faults have blocked or delayed on all links.
+    /// Nemeses use it to confirm that a network fault actually affected traffic.
     ///
     /// # Errors
     /// Returns an error if the counters cannot be read.

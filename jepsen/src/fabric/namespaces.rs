@@ -27,7 +27,8 @@ const IN_NAMESPACE_ENV: &str = "TOKLIGENCE_JEPSEN_INSIDE";
 pub(super) const PEER_BRIDGE: &str = "peers";
 /// The bridge between nodes and everything else.
 const CLIENT_BRIDGE: &str = "clients";
-/// A command that tests the machine's support for the network. It runs in a temporary namespace.
+/// A shell command that succeeds only if this machine supports bridges, veth pairs and nftables. It is run in a
+/// temporary network namespace.
 const PROBE_COMMAND: &str =
     "ip link add b0 type bridge && ip link add v0 type veth peer name v1 && nft add table bridge t0";
 const CERTIFICATES: &str = include_str!("../../config/cluster/certificates.sh");
@@ -39,7 +40,8 @@ pub(crate) fn is_inside() -> bool {
     std::env::var_os(IN_NAMESPACE_ENV).is_some()
 }
 
-/// Re-executes the harness in a new namespace, under the same process ID. Returns only on failure, with the reason.
+/// Re-executes the harness in a new network namespace, keeping the same process ID. Returns only if that fails, with a
+/// message that gives the reason.
 pub(crate) fn enter() -> String {
     if let Some(reason) = unsupported_reason() {
         return reason;
@@ -86,7 +88,7 @@ pub(crate) struct Namespaces {
     /// The folder of the nodes' certificates.
     pub(super) certificates: PathBuf,
     dir: PathBuf,
-    /// The process that keeps each node's namespace alive, keyed by node.
+    /// The idle process that keeps each node's network namespace alive, and its process ID, keyed by node ID.
     keepers: BTreeMap<u64, (Child, u32)>,
     addresses: BTreeMap<u64, String>,
     delays: Mutex<Vec<Delay>>,
@@ -186,7 +188,8 @@ impl Namespaces {
         Ok(())
     }
 
-    /// Replaces all delays with this distance between every two nodes.
+    /// Removes all injected delays, and then adds delays so that every pair of nodes has the round-trip time and jitter
+    /// in `distance`.
     pub(super) async fn raise_latency(&self, distance: Distance) -> anyhow::Result<()> {
         for delay in self.delays.lock().await.drain(..) {
             delay.stop().await?;
@@ -215,7 +218,8 @@ impl Namespaces {
         Ok(dropped.sum::<u64>() + super::delay::delayed_packets()?)
     }
 
-    /// Creates a counter for each direction between each pair of nodes. The counters outlive the rules.
+    /// Creates a named nftables counter of dropped packets for each ordered pair of nodes. Named counters keep their
+    /// values when the partition rules are removed.
     fn create_counters(&self) -> anyhow::Result<()> {
         let mut rules = "add table bridge jepsen\ndelete table bridge jepsen\nadd table bridge jepsen\n\
             add chain bridge jepsen cuts { type filter hook forward priority 0; }\n"

@@ -17,8 +17,9 @@ use tokio_rustls::TlsAcceptor;
 const CHUNK_BYTES: usize = 16 * 1024;
 const CHUNKS_IN_FLIGHT: usize = 256;
 
-/// All proxies run on one thread, which forwards events in the order of their arrival. With several threads, a request could
-/// overtake the close of the connection that freed its concurrency slot, and the upstream would see a limit exceeded.
+/// The single-threaded runtime on which all proxies run, so that they forward events in arrival order. With several
+/// threads, a new request could reach the upstream before the connection close that freed its concurrency slot, and the
+/// limit would appear to be exceeded.
 static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().expect("the machine can run one more runtime");
     let handle = runtime.handle().clone();
@@ -39,7 +40,7 @@ pub(super) struct Direction {
     is_cut: watch::Sender<bool>,
     /// The latency for the whole run.
     baseline: Latency,
-    /// The latency during a fault. The larger of the two applies.
+    /// The latency that a fault currently injects. The effective latency is the larger of this value and `baseline`.
     raised: watch::Sender<Latency>,
     held_back: AtomicU64,
 }
@@ -53,7 +54,8 @@ impl Direction {
         self.is_cut.send_replace(is_cut);
     }
 
-    /// Raises the latency to at least this. The default restores the baseline.
+    /// Sets the injected latency, which takes effect if it is higher than the baseline. Passing `Latency::default()`
+    /// restores the baseline.
     pub(super) fn raise_latency(&self, latency: Latency) {
         self.raised.send_replace(latency);
     }
@@ -72,14 +74,15 @@ impl Direction {
         self.held_back.load(Ordering::Relaxed)
     }
 
-    /// Draws the delay of one chunk.
+    /// Returns the delay for one chunk of data, in microseconds: the current fixed latency plus random jitter. Also
+    /// counts the chunk as affected if a fault has raised the latency.
     fn delay_us(&self, rng: &mut Rng) -> u64 {
         let latency = self.latency();
         self.held_back.fetch_add(u64::from(latency != self.baseline), Ordering::Relaxed);
         latency.fixed_us + rng.range(0, latency.jitter_us)
     }
 
-    /// Waits while the direction is cut.
+    /// Waits until this direction of the link is no longer blocked by a simulated partition.
     async fn wait_until_open(&self) {
         let mut is_cut = self.is_cut.subscribe();
         if *is_cut.borrow() {
@@ -97,7 +100,8 @@ pub(super) struct Route {
     /// The direction from the connecting side to the target.
     pub(super) outbound: Arc<Direction>,
     pub(super) inbound: Arc<Direction>,
-    /// Terminates TLS at the target's end, so that the handshake crosses the delay.
+    /// The TLS acceptor, if the proxy terminates TLS. Termination happens on the target's side of the simulated delay,
+    /// so that the handshake is delayed too.
     pub(super) tls: Option<TlsAcceptor>,
 }
 
@@ -165,7 +169,8 @@ async fn relay(mut near: TcpStream, far: impl AsyncRead + AsyncWrite, route: &Ro
     }
 }
 
-/// Copies one direction in order, and returns once the end of the stream has crossed the link.
+/// Forwards data from `from` to `to` in order, applying the delay and partitions of `direction`. The first chunk is
+/// delayed by an extra `first_delay_us`. Returns once the end of the stream has been delayed in the same way.
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -6,10 +6,11 @@ use crate::history::{Call, Chat};
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// The time for which each purse is used.
+/// How long all clients use one test quota (a purse) before they move on to the next.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The generator for one client of the purses.
+/// Generates one client's operations for the quota linearizability test: chat requests that consume a test quota (a
+/// purse), and occasional refills of that quota.
 #[derive(Clone, Debug)]
 pub(crate) struct PurseGenerator {
     pool: String,
@@ -18,7 +19,8 @@ pub(crate) struct PurseGenerator {
 }
 
 impl PurseGenerator {
-    /// Creates a generator for the given pool and purses.
+    /// Creates a generator that sends requests to the model `pool`. `names` lists the API keys whose quotas it uses in
+    /// rotation.
     pub(crate) fn new(pool: &str, names: &[String]) -> Self {
         Self { pool: pool.to_owned(), names: names.to_vec(), at: Duration::ZERO }
     }

@@ -10,7 +10,8 @@ use crate::rng::Rng;
 /// The largest register value. The range is large enough that random values are distinct.
 const VALUE_MAX: u64 = 1_000_000_000;
 
-/// The generator for one client of the admin registers.
+/// Generates one client's random reads, writes and compare-and-sets of pool limits. Each limit acts as a register for
+/// the linearizability check.
 #[derive(Clone, Debug)]
 pub(crate) struct Registers {
     /// The registers to operate on.

@@ -7,7 +7,8 @@ use crate::rng::Rng;
 const USES_BEFORE: u64 = 4;
 const USES_AFTER: u64 = 6;
 
-/// The generator for one client, whose keys no other client uses.
+/// Generates one client's operations for the key revocation test. The client repeatedly creates its own API key, uses
+/// it, revokes it and tries to use it again.
 #[derive(Clone, Debug)]
 pub(crate) struct RevocationGenerator {
     client: u64,

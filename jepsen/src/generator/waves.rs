@@ -5,7 +5,8 @@ use crate::history::{Call, Chat};
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// The generator for one client that takes part in the waves.
+/// Generates one client's requests in waves: bursts that all clients send at about the same time, with idle periods in
+/// between.
 #[derive(Clone, Debug)]
 pub(crate) struct Waves {
     /// The request to send.

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// Longer delays would exceed the timeouts of the harness's clients.
+/// The maximum round-trip time or jitter that can be configured for a link, in milliseconds. Longer delays would exceed
+/// the timeouts of the harness's clients.
 const MAX_MS: u64 = 1_000;
 
 /// The latency of one link.
@@ -29,7 +30,8 @@ impl Distance {
     }
 }
 
-/// The distance of each kind of link. Its text form is e.g. `nodes=30+3,provider=150`: milliseconds, with jitter after the `+`.
+/// The simulated round-trip time and jitter of each kind of network link. The text form is e.g.
+/// `nodes=30+3,provider=150`, in milliseconds, with the jitter after the `+`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Distances {
     pub(crate) nodes: Distance,
@@ -50,7 +52,9 @@ impl Distances {
         ]
     }
 
-    /// Returns the network time of a decision by the leader: 2.5 round trips, after half of one for the previous message's reply.
+    /// Returns the worst-case network time for a node to get a decision from the leader, in microseconds. This is three
+    /// round trips between nodes: half of one to wait for the reply to the node's previous message, and 2.5 for the
+    /// decision itself.
     pub(crate) fn decision_us(&self) -> u64 {
         3 * self.nodes.worst_us()
     }
@@ -61,7 +65,9 @@ impl Distances {
         self.provider.worst_us() + self.decision_us()
     }
 
-    /// Returns how much longer an election may take than in one zone. It grows to the documented total of 5 s at 150 ms.
+    /// Returns the extra time that a Raft election may take because of the latency between nodes, in microseconds. It
+    /// grows linearly to 4 s at a round trip of 150 ms. With the 1 s that an election normally takes, that gives the
+    /// documented total of 5 s.
     pub(crate) fn extra_election_us(&self) -> u64 {
         (self.nodes.worst_us() * 4_000 / 150).min(4_000_000)
     }

@@ -31,7 +31,8 @@ pub(crate) struct Tenant {
     /// Whether the tenant's clients stay far below its limits. If so, the report shows their longest time without a
     /// response.
     pub(crate) is_ample: bool,
-    /// Whether demand always exceeds the limits. If so, the served share is judged.
+    /// Whether the workload keeps demand above this tenant's limits. If so, the utilization checker verifies that the
+    /// gateway serves nearly all that the limits allow.
     #[serde(default)]
     pub(crate) is_contended: bool,
 }

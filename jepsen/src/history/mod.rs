@@ -86,7 +86,8 @@ pub(crate) enum EventKind {
     Arrival(Arrival),
     /// A usage record that was read after the run.
     Row(Row),
-    /// The longest delay of the harness's 1 ms ticker since the previous stall event.
+    /// A measurement of how long the test machine stalled: the longest that the harness's 1 ms timer fired late since
+    /// the previous `Stall` event.
     Stall {
         /// The delay beyond the 1 ms interval.
         us: u64,
@@ -110,7 +111,8 @@ pub(crate) enum EventKind {
     },
     /// The cluster has permanently lost its majority, and one survivor now starts a new cluster.
     Recovered {
-        /// The time before which all acknowledged writes are known to be on the survivor.
+        /// The time up to which all acknowledged writes are known to have been replicated to the surviving node. Later
+        /// writes may have been lost.
         sure_us: u64,
         /// The lost nodes.
         lost: Vec<u64>,
@@ -124,7 +126,8 @@ pub(crate) enum EventKind {
         /// The time by which the node had exited.
         ended_us: u64,
     },
-    /// A lost node starts as a new member.
+    /// A node that was lost along with the old cluster's majority starts again, as a new member of the recovered
+    /// cluster.
     Rejoined {
         /// The ID of the node.
         node: u64,
@@ -133,7 +136,7 @@ pub(crate) enum EventKind {
     Unmended {
         /// The error that prevented the node from coming back.
         error: String,
-        /// Whether the node exited on its own, rather than being slow.
+        /// Whether the node's process exited (`true`), as opposed to not becoming ready in time (`false`).
         ended: bool,
     },
     /// The run reached a new stage.
@@ -176,10 +179,10 @@ pub(crate) struct Header {
     pub(crate) asked: Vec<String>,
     /// A description of the network between the nodes.
     pub(crate) fabric: String,
-    /// The distances that apply for the whole run.
+    /// The simulated network latencies that apply for the whole run.
     #[serde(default)]
     pub(crate) distances: Distances,
-    /// The keys whose quotas the purse checker verifies.
+    /// The names of the API keys whose token quotas are checked for linearizability.
     #[serde(default)]
     pub(crate) purses: Vec<String>,
     /// The pools and their limits.
@@ -187,7 +190,8 @@ pub(crate) struct Header {
     /// The keys, users and teams that have limits.
     #[serde(default)]
     pub(crate) tenants: Vec<Tenant>,
-    /// The number of gateway worker threads. Each thread can be paused between its last clock read and the write.
+    /// The number of worker threads per gateway node. When a node is paused, each thread can be about to send an
+    /// admitted request, so the rate limit check tolerates this many late requests.
     pub(crate) worker_threads: u64,
     /// The features that this machine does not support, each with the reason.
     pub(crate) skipped: Vec<(String, String)>,
@@ -225,10 +229,12 @@ pub(crate) struct Pool {
     /// Whether the upstream fails requests on demand, so that the pool's circuit breaker opens.
     #[serde(default)]
     pub(crate) breaks: bool,
-    /// Whether demand always exceeds the limits. If so, the served share is judged.
+    /// Whether the workload keeps demand above this pool's limits. If so, the utilization checker verifies that the
+    /// gateway serves nearly all that the limits allow.
     #[serde(default)]
     pub(crate) is_contended: bool,
-    /// Whether the pool's queue is always full. If so, priority order is judged.
+    /// Whether the workload keeps requests queued for this pool at all times. If so, the order checker verifies that
+    /// urgent requests are admitted ahead of that backlog.
     #[serde(default)]
     pub(crate) has_backlog: bool,
 }
@@ -239,7 +245,8 @@ pub(crate) struct Pool {
 pub(crate) enum Call {
     /// A chat completion.
     Chat(Chat),
-    /// Writes an admin register, which is one limit of an otherwise unused pool.
+    /// Sets one limit of an otherwise unused pool through the admin API. The limit acts as a register for the
+    /// linearizability check.
     SetLimit {
         /// The register to write.
         #[serde(flatten)]
@@ -252,7 +259,8 @@ pub(crate) enum Call {
         /// The register to write.
         #[serde(flatten)]
         register: Register,
-        /// The value that was read with the version.
+        /// The limit's value when the client read it together with `version`. The checker treats it as the expected
+        /// value of the compare-and-set.
         from: u64,
         /// The expected version.
         version: u64,
@@ -284,8 +292,8 @@ pub(crate) enum Call {
     },
 }
 
-/// One limit of one pool. The pool's other limits are separate registers, which a write to this register must not
-/// change.
+/// One limit of one pool, which the linearizability check treats as a read/write register. Each of the pool's limits is
+/// a separate register, so writing one must not change the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Register {
     /// The name of the pool.
@@ -382,7 +390,8 @@ pub(crate) struct Arrival {
 pub(crate) struct Row {
     /// The request ID, with a suffix such as `.1` for later attempts.
     pub(crate) request_id: String,
-    /// The status of the attempt: `ok`, `cut` or `lost`.
+    /// The status of the attempt: `ok` if it completed, `cut` if it was interrupted, or `lost` if the node never
+    /// recorded its outcome.
     pub(crate) status: String,
     /// The name of the pool.
     pub(crate) pool: String,

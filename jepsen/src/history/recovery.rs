@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 pub(crate) struct Recovery {
     /// The time at which the new cluster started.
     pub(crate) at_us: u64,
-    /// The time before which all acknowledged writes are known to be on the survivor.
+    /// The time up to which all acknowledged writes are known to have been replicated to the surviving node. Later
+    /// writes may have been lost.
     pub(crate) replicated_until_us: u64,
-    /// The lost nodes, each with the time at which it started as a member of the new cluster.
+    /// Maps the ID of each lost node to the time at which it joined the new cluster, or to `u64::MAX` if it never did.
     pub(crate) lost: BTreeMap<u64, u64>,
 }
 
@@ -30,7 +31,8 @@ pub(crate) struct ReturnedNode {
     pub(crate) ended_us: u64,
 }
 
-/// The visibility of an event to one cluster.
+/// Whether an event belongs to a given cluster's history, in a run where recovery from a lost majority created several
+/// successive clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Visibility {
     /// The cluster knows of the event.
@@ -75,7 +77,8 @@ impl RunHistory {
         }
     }
 
-    /// Returns the visibility to a cluster of what a node did at the given time.
+    /// Returns whether something that `node` did at `at_us` is part of the history of the cluster with the index
+    /// `cluster`. The original cluster has index 0, and each recovery starts the next.
     fn visibility(&self, cluster: usize, node: u64, at_us: u64) -> Visibility {
         // `newest_cluster` is the newest cluster at that time, and `node_cluster` is the cluster that the node belonged
         // to.
@@ -95,8 +98,9 @@ impl RunHistory {
     }
 }
 
-/// Returns a copy of an operation that a cluster may have lost. The original result is discarded, because it no longer
-/// proves anything.
+/// Returns a copy of `op` without its result, for an operation that may have been lost in a recovery. The outcome
+/// becomes `Unknown`, or `Fail` for a read or an operation that had already failed, so that checkers draw no
+/// conclusions from it.
 fn with_unknown_outcome(op: &Op) -> Op {
     let lost = "possibly lost in a recovery".to_owned();
     let outcome = match (&op.call, &op.outcome) {

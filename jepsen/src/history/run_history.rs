@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-/// The name of the nemesis that can lose the end of a usage journal.
+/// The name of the nemesis that simulates a power failure, which can destroy the most recent records in a node's usage
+/// journal.
 pub(crate) const POWER_LOSS: &str = "power-loss";
 
 /// The name of the nemesis that delays every link.
@@ -18,10 +19,11 @@ pub(crate) const REPLACE: &str = "replace";
 /// The name of the nemesis that permanently destroys a majority of the nodes and their journals.
 pub(crate) const RECOVER: &str = "recover";
 
-/// The names of the nemeses under which a journal accepts no more records.
+/// The names of the nemeses that make a node's disk fail, so that it cannot write to its usage journal.
 const DISK_FAILS: [&str; 2] = ["disk-full", "sync-fails"];
 
-/// The time for which a fault can have effects after it is repaired. This covers one lease and one election.
+/// How long a fault can still affect the cluster after it is repaired. It is long enough for one capacity lease to
+/// expire and one Raft election to finish.
 const AFTERMATH_US: u64 = 3_000_000;
 
 /// The maximum delay with which a client on a busy machine reads data that a process sent before it was killed.
@@ -123,9 +125,11 @@ pub(crate) struct RunHistory {
     pub(crate) recoveries: Vec<Recovery>,
     /// The nodes that came back after their cluster had been replaced.
     pub(crate) returned: Vec<ReturnedNode>,
-    /// The machine's longest stall.
+    /// The longest time for which the test machine stalled during the run, in microseconds. Checkers add it to their
+    /// timing tolerances.
     pub(crate) stall_us: u64,
-    /// The error of a node that did not come back after the faults, and whether the node exited on its own.
+    /// Set if a node did not come back after all faults were repaired: the error message, and whether the node's
+    /// process exited (`true`) or was only too slow to become ready (`false`).
     pub(crate) restart_failure: Option<(String, bool)>,
     /// The stages of the run with their start times.
     pub(crate) stages: Vec<(u64, String)>,
@@ -242,8 +246,8 @@ impl RunHistory {
         of_node.into_iter().any(|fault| fault.from_us <= to_us && fault.to_us.is_none_or(|over_us| from_us <= over_us))
     }
 
-    /// Returns the nodes and time spans for which a response may lack its usage record, because the node lost its power
-    /// or disk soon afterward.
+    /// Returns the periods in which a node's usage records may legitimately be missing, as pairs of node ID and time
+    /// range. A response in such a period was served shortly before the node lost power or its disk.
     pub(crate) fn lost_rows(&self) -> Vec<(u64, RangeInclusive<u64>)> {
         let spans = self.faults.iter().filter_map(|fault| {
             let lag_us = self.loss_window_us(fault)?;
@@ -258,8 +262,8 @@ impl RunHistory {
         spans.flatten().collect()
     }
 
-    /// Returns the length of the period before a fault whose usage records the fault can destroy, or `None` if it
-    /// destroys none.
+    /// Returns how far back before its start a fault can destroy a node's usage records, in microseconds. Returns
+    /// `None` if the fault cannot destroy any.
     fn loss_window_us(&self, fault: &Fault) -> Option<u64> {
         if fault.nemesis == POWER_LOSS {
             return Some(JOURNAL_SYNC_US);
@@ -278,8 +282,9 @@ impl RunHistory {
         (!ends_well || no_database()).then(|| fault.from_us - from_us)
     }
 
-    /// Returns the earliest time from which the fault's nodes may have usage records that are not in the database. Time
-    /// under other faults does not count, because the node may have been down.
+    /// Returns the earliest time from which the nodes affected by `fault` may still have had usage records that were
+    /// not written to the database. This is `SHIPPING_DELAY_US` before the fault, extended by any time that those nodes
+    /// spent under other faults, when they may have been down.
     fn unshipped_since_us(&self, fault: &Fault) -> u64 {
         let is_before = |other: &&Fault| other.from_us < fault.from_us;
         let of_node = |other: &&Fault| other.nodes.iter().any(|node| fault.nodes.contains(node));
@@ -299,7 +304,8 @@ impl RunHistory {
             .any(|fault| fault.from_us <= at_us + JOURNAL_SYNC_US && fault.to_us.is_none_or(|to_us| at_us <= to_us))
     }
 
-    /// Returns whether any node's journal may differ from what the ledger has charged, in either direction.
+    /// Returns whether the run had a fault that can make the usage records disagree with what the ledger charged. Such
+    /// faults either destroy journal records or prevent them from being written.
     pub(crate) fn journals_failed(&self) -> bool {
         !self.lost_rows().is_empty() || self.faults.iter().any(|fault| DISK_FAILS.contains(&fault.nemesis.as_str()))
     }

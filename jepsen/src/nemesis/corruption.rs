@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The time within which a node that cannot start must exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The exit code of a start that cannot succeed.
+/// The exit code of a gateway that fails to start.
 const EXIT_START_FAILED: i32 = 2;
 
 /// The nemesis that starts a node without its data directory.
@@ -107,7 +107,8 @@ pub(super) const SNAPSHOT_BIT_FLIP: Nemesis = Nemesis {
     },
 };
 
-/// Flips a bit in a file and starts the node.
+/// Flips a random bit in `file`, which belongs to the stopped node `victim`, and records whether the node can still
+/// start. Then undoes the damage and restarts the node.
 ///
 /// If the node fails to start, its original data is restored, which is safe because it has not taken part in the
 /// cluster. If the node starts, it is killed and the bit is flipped back if it is still there.
@@ -163,7 +164,8 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the last file in a directory by name, among the files that `counts` accepts.
+/// Returns the path of the file in `dir` whose name sorts last. Only names for which `counts` returns true are
+/// considered.
 fn last_file(dir: &Path, counts: fn(&str) -> bool) -> anyhow::Result<PathBuf> {
     let entries = fs::read_dir(dir)?.flatten().filter(|entry| entry.path().is_file());
     let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();

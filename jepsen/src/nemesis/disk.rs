@@ -6,7 +6,8 @@ use crate::history::POWER_LOSS as POWER_LOSS_NAME;
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// The range of the fault's duration, which gives the node and its peers time to detect the fault.
+/// The minimum and maximum duration of a disk fault, in milliseconds. The fault lasts long enough for the node and its
+/// peers to detect it.
 const DURATION_MS: (u64, u64) = (1_000, 5_000);
 
 /// The nemesis that cuts a machine's power, so that unsynced writes are lost.
@@ -27,7 +28,7 @@ pub(super) const POWER_LOSS: Nemesis = Nemesis {
     },
 };
 
-/// The nemesis that makes syncs slow.
+/// The nemesis that delays each `fsync` call of one node.
 pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     name: "slow-sync",
     description: "each fsync of a node takes 20 to 500 ms more, for 1 to 5 s",
@@ -41,7 +42,7 @@ pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     },
 };
 
-/// The nemesis that makes syncs fail.
+/// The nemesis that makes the `fsync` calls of one node fail with `EIO`.
 pub(super) const SYNC_FAILS: Nemesis = Nemesis {
     name: "sync-fails",
     description: "fsync fails with EIO; the node is killed and restarted once the disk is repaired",

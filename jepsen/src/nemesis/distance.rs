@@ -7,7 +7,7 @@ use crate::rng::Rng;
 
 const DURATION_MS: (u64, u64) = (4_000, 7_000);
 
-/// Every link becomes a long-distance link.
+/// The nemesis that adds latency and jitter to every network link for a few seconds, to simulate long distances.
 pub(super) const DISTANCE: Nemesis = Nemesis {
     name: history::DISTANCE,
     description: "round trips with jitter of up to 150 ms between nodes, 400 ms to the provider, 100 ms to clients and stores",
@@ -39,7 +39,7 @@ pub(super) const DISTANCE: Nemesis = Nemesis {
     },
 };
 
-/// Draws a distance whose round trip stays within `max_ms`, including 10% of jitter.
+/// Returns a random round-trip time with 10% jitter. The round-trip time plus the jitter is at most `max_ms`.
 fn draw(rng: &mut Rng, max_ms: u64) -> Distance {
     let round_trip_ms = rng.range(max_ms / 5, max_ms * 10 / 11);
     Distance { round_trip_ms, jitter_ms: round_trip_ms / 10 }

@@ -46,7 +46,7 @@ async fn kill(injection: &Injection<'_>, rng: &mut Rng, victim: &Victim) -> anyh
     victim.start().await
 }
 
-/// The nemesis that kills a node several times while it opens its data.
+/// The nemesis that repeatedly kills a node during startup, while the node is opening its Raft log.
 pub(super) const KILL_OPENING: Nemesis = Nemesis {
     name: "kill-opening",
     description: "kill -9, then again two to five times while the node opens its log, at random moments",
@@ -68,8 +68,8 @@ pub(super) const KILL_OPENING: Nemesis = Nemesis {
     },
 };
 
-/// The nemesis that keeps a node down until its peers have purged the log entries that it needs, and then kills it
-/// while it catches up.
+/// The nemesis that kills a node while the node catches up from a snapshot. The node is first kept down until its peers
+/// have purged the log entries that it needs.
 pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     name: "kill-behind",
     description: "a node stays down until it needs a snapshot, then gets kill -9 while it catches up",

@@ -9,9 +9,11 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The number of retry rounds, which limits how long a member may take to catch up and be promoted.
+/// The maximum number of times that an admin request is tried on all nodes. This limits how long a new member may take
+/// to catch up and be promoted.
 const ATTEMPTS_MAX: u32 = 40;
-/// The shutdown timeout, which covers draining and shipping usage records.
+/// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
+/// records to the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -74,8 +76,8 @@ pub(super) const REPLACE: Nemesis = Nemesis {
     },
 };
 
-/// Releases the capacity of a member that is permanently gone. Otherwise, its shares of the pools would never be
-/// returned.
+/// Fences a member that is permanently gone, which makes the cluster reclaim the limit capacity leased to it. Without
+/// fencing, the member's share of each pool's limits would never be returned.
 pub(super) async fn fence(injection: &Injection<'_>, member: u64) -> anyhow::Result<()> {
     send_with_retry(injection, Method::POST, &format!("/cluster/members/{member}/fence"), Some(&json!({}))).await
 }
@@ -107,7 +109,7 @@ pub(super) async fn promote(injection: &Injection<'_>, node: &Node) -> anyhow::R
     send_with_retry(injection, Method::POST, &format!("/cluster/members/{}/promote", node.member()), None).await
 }
 
-/// Returns a reason to skip the nemesis if the cluster has no other voter.
+/// Returns a reason to skip the nemesis if the run has fewer than three nodes, or `None` if the nemesis can run.
 pub(super) fn needs_three_nodes(properties: &RunProperties) -> Option<String> {
     (properties.nodes < 3).then(|| "needs another voter".to_owned())
 }

@@ -30,10 +30,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The environment in which a nemesis operates.
+/// The resources that every nemesis (fault injector) uses: the cluster under test and the history recorder.
 #[derive(Debug)]
 pub(crate) struct NemesisEnv {
-    /// The processes under test.
+    /// The system under test, which consists of the gateway nodes and the services that they depend on.
     pub(crate) db: Arc<Db>,
     /// The recorder for the nemesis's actions.
     pub(crate) recorder: Arc<Recorder>,
@@ -46,7 +46,7 @@ pub(crate) type FaultFuture<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>
 pub(crate) struct Nemesis {
     /// The name of the nemesis on the command line.
     pub(crate) name: &'static str,
-    /// A description of the nemesis.
+    /// A one-line description of the fault, which the `list` command prints.
     pub(crate) description: &'static str,
     /// The function that returns the reason why the nemesis cannot run in this environment, if any.
     pub(crate) skip_reason: fn(&RunProperties) -> Option<String>,
@@ -61,22 +61,24 @@ pub(crate) struct Nemesis {
 pub(crate) struct RunProperties {
     /// The number of nodes.
     pub(crate) nodes: u64,
-    /// Whether each node has simulated clocks.
+    /// Whether each node has simulated clocks that a nemesis can skew. Only the test build of the gateway has them.
     pub(crate) has_clocks: bool,
-    /// Whether a previous build is available.
+    /// Whether the binary of a previous gateway release is available for upgrade tests.
     pub(crate) has_previous: bool,
-    /// The duration of the run, if the served share of limits is measured around each fault.
+    /// The duration of the run if it measures throughput (the share of each limit that is actually served) around each
+    /// fault, or `None` if it does not.
     pub(crate) measured: Option<Duration>,
 }
 
-/// A resource that a run provides only if a nemesis needs it.
+/// An extra resource or setting that a nemesis requires. A run sets it up only if a selected nemesis requires it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requirement {
     /// No additional resource.
     Nothing,
-    /// A log that covers more than a few seconds, which requires the default snapshot interval.
+    /// The nodes must keep more than a few seconds of Raft log, so they must use the default snapshot interval.
     LongLog,
-    /// Snapshots every few seconds. This takes precedence over `LongLog`.
+    /// The nodes must take a snapshot every few seconds. If another nemesis requires `LongLog`, frequent snapshots take
+    /// precedence.
     Snapshots,
     /// The shim that injects disk faults into the gateways.
     Disk,
@@ -84,11 +86,12 @@ pub(crate) enum Requirement {
     Postgres,
     /// A Redis server.
     Redis,
-    /// A proxy on every link that leaves the cluster.
+    /// A TCP proxy on every connection between the gateways and an external party (clients, provider, PostgreSQL and
+    /// Redis), so that latency can be added.
     Proxies,
-    /// Nodes that start on the previous build.
+    /// The nodes must start on the previous gateway release, so that they can be upgraded during the run.
     Previous,
-    /// A pool that no workload uses.
+    /// An extra model pool that no workload uses, for the requests that the nemesis sends itself.
     Pool,
 }
 
@@ -150,7 +153,7 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
 
 /// The context of one fault injection, including the fault's ID in the history.
 pub(crate) struct Injection<'a> {
-    /// The environment in which the nemesis operates.
+    /// The cluster under test and the history recorder.
     pub(crate) env: &'a NemesisEnv,
     name: &'static str,
     fault: u64,
@@ -164,12 +167,13 @@ impl Injection<'_> {
         self.env.recorder.phase(self.fault, self.name, Phase::Struck, nodes, note);
     }
 
-    /// Records that the nemesis detected a violation.
+    /// Records in the history that the nemesis itself observed incorrect gateway behavior, which `note` describes.
     pub(crate) fn record_violation(&self, note: impl Into<String>) {
         self.env.recorder.phase(self.fault, self.name, Phase::Broken, &[], note);
     }
 
-    /// Claims a random node that no other fault is using. The claim lasts until the result is dropped.
+    /// Picks a random node that no other fault is using and reserves it for this fault. The node stays reserved until
+    /// the returned `Victim` is dropped.
     ///
     /// # Errors
     /// Returns an error if every node is already claimed.
@@ -177,7 +181,7 @@ impl Injection<'_> {
         self.claim_victim_except(rng, None)
     }
 
-    /// Claims a node like [`Injection::claim_victim`], but excludes the node `not`.
+    /// Reserves a random node for this fault like [`Injection::claim_victim`], but never the node whose ID is `not`.
     ///
     /// # Errors
     /// Returns an error if every other node is already claimed.
@@ -189,7 +193,7 @@ impl Injection<'_> {
         free.map(Victim).ok_or_else(|| anyhow::anyhow!("every node already has a fault"))
     }
 
-    /// Claims the given node.
+    /// Reserves `node` for this fault, so that no other fault uses the node until the returned `Victim` is dropped.
     ///
     /// # Errors
     /// Returns an error if another fault has already claimed the node.
@@ -216,7 +220,7 @@ impl Drop for Victim {
     }
 }
 
-/// Returns `None`, for nemeses that can run in any environment.
+/// The `skip_reason` function for nemeses that can run in any environment. Always returns `None`.
 fn never_skip(_ground: &RunProperties) -> Option<String> {
     None
 }

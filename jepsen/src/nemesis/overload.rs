@@ -10,14 +10,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The flood starts with this many connections and doubles them every second.
+/// The number of connections with which the overload nemesis starts to flood a node. The number doubles every second.
 const CONNECTIONS_MIN: usize = 250;
 const CONNECTIONS_MAX: usize = 8_000;
-/// The flood gives up if it has not been shed after this many seconds.
+/// The maximum time, in seconds, for which the request flood ramps up. The nemesis gives up if the node has not started
+/// to shed load by then.
 const RAMP_SECONDS_MAX: u32 = 15;
-/// The time for which the flood continues once it is being shed.
+/// The time for which the request flood continues after the node starts to shed load.
 const FLOOD_DURATION: Duration = Duration::from_secs(4);
-/// Many short messages cost the node much CPU for few bytes.
+/// The number of messages in each flood request. Many short messages cost the node a lot of CPU time but need few
+/// bytes.
 const MESSAGES: usize = 801;
 
 pub(super) const OVERLOAD: Nemesis = Nemesis {
@@ -33,7 +35,8 @@ pub(super) const OVERLOAD: Nemesis = Nemesis {
     },
 };
 
-/// Counting tokens uses CPU but no limit, so the flood adds nothing to the history that the checkers judge.
+/// Floods `node` with token counting requests until the node sheds load, and then for `FLOOD_DURATION` more. These
+/// requests use CPU but count against no limit, so they add nothing to the history that the checkers judge.
 async fn flood(injection: &Injection<'_>, node: u64, url: String) -> anyhow::Result<()> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;

@@ -6,7 +6,8 @@ use crate::fabric::Fabric;
 use crate::rng::Rng;
 use anyhow::Context;
 
-/// The range of a partition's duration, from shorter than a lease to much longer.
+/// The minimum and maximum duration of a network partition, in milliseconds. The range covers partitions that are
+/// shorter than a node's capacity lease (2.5 s) and partitions that are much longer.
 const DURATION_MS: (u64, u64) = (500, 8_000);
 
 /// The nemesis that cuts a random node off from all others, in both directions.

@@ -9,7 +9,8 @@ use std::time::Duration;
 /// The maximum number of polls while waiting for the process to stop.
 const POLLS_MAX: u32 = 100;
 
-/// The nemesis that pauses a node for less than its lease.
+/// The nemesis that pauses a node with SIGSTOP for so short a time that the node's 2.5 s lease on limit capacity does
+/// not have to expire.
 pub(super) const SHORT: Nemesis = Nemesis {
     name: "pause-short",
     description: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
@@ -18,7 +19,7 @@ pub(super) const SHORT: Nemesis = Nemesis {
     inject: |injection, rng| pause(injection, rng, (100, 2_000)),
 };
 
-/// The nemesis that pauses a node for longer than its lease.
+/// The nemesis that pauses a node with SIGSTOP for so long that the node's 2.5 s lease on limit capacity expires.
 pub(super) const LONG: Nemesis = Nemesis {
     name: "pause-long",
     description: "SIGSTOP of a node for 3 to 6 s, longer than its lease",

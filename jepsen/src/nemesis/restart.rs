@@ -8,9 +8,11 @@ use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// The shutdown timeout, which covers draining and shipping usage records.
+/// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
+/// records to the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The range of the downtime, which is shorter than any election.
+/// The minimum and maximum time, in milliseconds, for which a node stays down before it is restarted. The maximum is
+/// too short for a Raft election to take place.
 const DOWN_MS: (u64, u64) = (0, 300);
 
 /// The nemesis that kills and immediately restarts the leader.

@@ -16,22 +16,26 @@ use tokio::time::Instant;
 const WARM_UP: Duration = Duration::from_secs(3);
 /// The period at the end of a run in which no new fault starts.
 const COOL_DOWN: Duration = Duration::from_secs(8);
-/// The maximum number of attempts for each nemesis in the first round.
+/// The maximum number of attempts to inject a nemesis's fault during the first pass through the nemeses. An attempt is
+/// repeated if the fault did not take effect.
 const ATTEMPTS_MAX: usize = 3;
-/// The range of the pause between two faults in a lane.
+/// The minimum and maximum pause, in milliseconds, between two consecutive faults of the same `Lane`.
 const PAUSE_MS: (u64, u64) = (1_500, 4_000);
-/// The range of a pause that is long enough for a fault's effects to end, and for the served share to be measured
-/// before and after it.
+/// The minimum and maximum pause between faults, in milliseconds, when throughput is measured. The pause lets the
+/// effects of a fault end, and leaves time to measure limit utilization before and after each fault.
 const LONG_PAUSE_MS: (u64, u64) = (12_000, 14_000);
-/// The approximate duration of a fault followed by a long pause.
+/// The approximate time needed for one fault plus the `LONG_PAUSE_MS` pause after it. Used to decide whether a run is
+/// long enough to measure throughput around its faults.
 const LONG_CYCLE: Duration = Duration::from_secs(20);
 
-/// A sequence of nemeses that run one at a time, in rounds that give each nemesis a turn.
+/// A group of nemeses that inject their faults one at a time, in repeated passes with a random order. Separate lanes
+/// run concurrently.
 #[derive(Clone)]
 pub(crate) struct Lane {
     nemeses: Vec<&'static Nemesis>,
     rng: Rng,
-    /// Whether the run has time for long pauses in every other round.
+    /// Whether every other pass through the nemeses uses long pauses between faults, so that throughput can be
+    /// measured. This requires a run that is long enough.
     is_measured: bool,
 }
 
@@ -41,8 +45,9 @@ impl std::fmt::Debug for Lane {
     }
 }
 
-/// Parses a list of lanes into their nemeses. `all` selects every nemesis, `none` selects no nemesis, and
-/// `administration` selects the operator tasks.
+/// Parses the `--nemesis` argument into lanes, which are groups of nemeses that run concurrently with other groups. `+`
+/// separates lanes and `,` separates the names within a lane. `all` selects every nemesis, `none` selects no nemesis,
+/// and `administration` selects the operator tasks.
 ///
 /// # Errors
 /// Returns an error if a name is unknown.
@@ -67,7 +72,8 @@ pub(crate) fn parse_lanes(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis
     list.split('+').map(lane).collect()
 }
 
-/// Returns the lanes of a run, and the nemeses that were skipped because they cannot run here, each with the reason.
+/// Builds one `Lane` for each group of nemeses in `named`, leaving out the nemeses that cannot run with `properties`.
+/// Returns the lanes and a `(name, reason)` pair for each skipped nemesis.
 pub(crate) fn lanes(
     named: &[Vec<&'static Nemesis>],
     seed: u64,
@@ -93,8 +99,8 @@ pub(crate) fn lanes(
 }
 
 impl Lane {
-    /// Injects faults until shortly before `until`. Each nemesis runs at least once, unless that would go beyond
-    /// `latest`.
+    /// Injects faults until shortly before `until`. If some nemeses have not run by then, continues until each has run
+    /// once, but starts no fault close to the hard deadline `latest`.
     pub(crate) async fn run(mut self, env: &NemesisEnv, until: Instant, latest: Instant) {
         let long = if self.is_measured { LONG_PAUSE_MS } else { PAUSE_MS };
         tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { WARM_UP }).await;

@@ -5,7 +5,8 @@ use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// The shutdown timeout, which covers draining and shipping usage records.
+/// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
+/// records to the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The nemesis that gracefully stops and restarts a node.

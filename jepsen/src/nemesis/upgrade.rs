@@ -8,10 +8,11 @@ use rustix::process::Signal;
 use std::path::Path;
 use std::time::Duration;
 
-/// The shutdown timeout, which covers draining and shipping usage records.
+/// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
+/// records to the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The nemesis that upgrades the cluster, which starts on the previous build.
+/// The nemesis that performs a rolling upgrade from the previous gateway release to the build under test.
 ///
 /// A cluster that already runs the new build is rolled back first. This is allowed as long as the new level is not
 /// finalized.

@@ -5,7 +5,8 @@ use crate::db::PROMPT_TOKENS;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The largest amount by which usage is overstated. The gateway does not accept more than ten times the reservation.
+/// The maximum number of tokens by which the mock upstream overstates usage. The value is small because the gateway
+/// does not accept reported usage above ten times the reserved tokens.
 const EXCESS_TOKENS_MAX: u64 = 300;
 const FAULT_DURATION: Duration = Duration::from_secs(2);
 

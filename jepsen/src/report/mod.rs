@@ -14,7 +14,8 @@ use std::path::Path;
 /// The file name of the history in a report folder.
 pub(crate) const HISTORY: &str = "history.jsonl";
 
-/// Writes the verdict and the plots. The history and the logs are already in the folder.
+/// Writes the verdict files and the plots to the report directory `dir`, which already contains the history and the
+/// logs. Returns the overall verdict.
 ///
 /// # Errors
 /// Returns an error if a file cannot be written.

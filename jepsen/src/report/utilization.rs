@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// Formats the shares as a text table with one row per nemesis. Each cell shows the lowest and the median share in
-/// percent.
+/// Formats limit utilization (the percentage of a limit that was actually served) as a text table with one row per
+/// nemesis. Each cell shows the lowest and the median percentage.
 pub(super) fn table(shares: &[Share]) -> String {
     let mut text = String::new();
     if shares.iter().all(|share| share.percent.is_none()) {
@@ -36,7 +36,8 @@ pub(super) fn table(shares: &[Share]) -> String {
     lines.join("\n") + "\n\n"
 }
 
-/// Returns the shares as JSON, by nemesis, phase and kind, including the number of windows that could be measured.
+/// Returns limit utilization as JSON, nested by nemesis, fault phase and limit type. Each entry has the lowest and
+/// median percentage served, and the number of time windows that could be measured.
 pub(super) fn to_json(shares: &[Share]) -> Value {
     let of_phase = |nemesis: &str, phase| -> Value {
         let cells = Kind::ALL.into_iter().filter_map(|kind| {
@@ -58,7 +59,8 @@ struct Cell {
 }
 
 impl Cell {
-    /// Summarizes the matching shares. Returns `None` if no window could be measured.
+    /// Returns the lowest and median utilization among the measurements for `nemesis`, `phase` and `kind`. Returns
+    /// `None` if none of them has a value.
     fn from_shares(shares: &[Share], nemesis: &str, phase: Phase, kind: Kind) -> Option<Self> {
         let its = shares.iter().filter(|one| one.nemesis == nemesis && one.phase == phase && one.kind == kind);
         let mut percents: Vec<f64> = its.filter_map(|share| share.percent).collect();

@@ -5,23 +5,25 @@ use crate::db::NANO_USD_PER_TOKEN;
 use crate::history::Tenant;
 use crate::workload::Key;
 
-/// The quotas of a key, a user or a team.
+/// The quotas and budgets of one key, user or team, with the details needed to query their remaining amounts after the
+/// run.
 pub(super) struct Allowance {
     /// The display name of the key, user or team.
     pub(super) owner: String,
     /// The names of the keys whose usage records count toward the quotas.
     pub(super) keys: Vec<String>,
-    /// The name of the key that is used to query the remaining amounts.
+    /// The name of the API key that sends the probe request after the run. The response headers of that request report
+    /// how much of each quota remains.
     pub(super) probe_key: String,
-    /// The pool that receives the query.
+    /// The model (pool name) to which the probe request for the remaining quota is sent.
     pub(super) model: &'static str,
-    /// The quotas. The list is never empty.
+    /// The quotas and budgets of the key, user or team. The list is never empty.
     pub(super) quotas: Vec<Quota>,
 }
 
 /// One quota or budget.
 pub(super) struct Quota {
-    /// The amount that the quota allows.
+    /// The size of the limit: tokens for a token quota, or nano-USD for a budget.
     pub(super) limit: u64,
     /// The price per token in nano-USD for a budget, or 0 for a token quota.
     pub(super) price: u64,
@@ -29,7 +31,8 @@ pub(super) struct Quota {
     pub(super) header: &'static str,
 }
 
-/// Returns the allowances of a run, ordered so that no query consumes a quota that was queried earlier.
+/// Returns the quotas and budgets to query after the run, grouped by key, user or team. Each query is a request that
+/// consumes quota, so the list is ordered such that no query affects a quota that was already read.
 pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     let keys: Vec<Key> = plan.workloads.iter().flat_map(|workload| (workload.keys)()).collect();
     let tenants = plan.workloads.iter().flat_map(|workload| (workload.tenants)());
@@ -50,7 +53,8 @@ pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     all.filter(|allowance| !allowance.quotas.is_empty()).collect()
 }
 
-/// Returns a quota for each limit that is set and nonzero.
+/// Returns a `Quota` for each of the daily token quota, the daily budget and the session budget that is set and
+/// nonzero.
 fn quotas(tokens: Option<u64>, budget: Option<u64>, session: Option<u64>) -> Vec<Quota> {
     let rows = [
         (tokens, 0, "x-tokligence-quota-remaining"),

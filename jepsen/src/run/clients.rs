@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// spin.
 const CONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Starts the clients, which stop once `is_over` becomes `true`.
+/// Starts one task for each client of the plan's workloads and returns the tasks. The clients stop once `is_over`
+/// becomes `true`.
 ///
 /// # Errors
 /// Returns an error if an HTTP client cannot be built.
@@ -64,7 +65,8 @@ struct Client {
     started_at: Instant,
     /// The keys that this client has created.
     created_keys: HashMap<String, Secret>,
-    /// The value and version that this client last read from each register.
+    /// The `(value, version)` that this client last read for each pool limit. A later compare-and-set operation uses
+    /// the pair as its expected state.
     last_reads: HashMap<Register, (u64, u64)>,
 }
 
@@ -131,8 +133,9 @@ impl Client {
         }
     }
 
-    /// Fills in a compare-and-set with the client's last read. Returns `None` if the client has not read the register
-    /// yet, or lacks the key for a chat request.
+    /// Completes `call` with this client's state: a compare-and-set gets the value and version that the client last
+    /// read. Returns `None` to skip the call if the client has not read that limit yet, or lacks the API key for a chat
+    /// request.
     fn prepare_call(&self, call: Call) -> Option<Call> {
         match call {
             Call::SwapLimit { register, value, .. } => {

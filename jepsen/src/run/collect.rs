@@ -12,11 +12,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The number of attempts for a pool that does not serve a request.
+/// The maximum number of probe requests that are sent to each pool after the run. A probe is retried if it is not
+/// served.
 const ATTEMPTS_MAX: u32 = 3;
 const PROBE_DELAY: Duration = Duration::from_secs(2);
 
-/// The idle time after which no node has slices of a caller's limits. Leased slices count as used.
+/// The idle time after which every node has returned the quota that it leased in advance for a key, user or team. The
+/// harness waits this long before it reads quotas, because leased quota counts as used.
 const SLICE_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Records every node's final state, the remaining quotas, and the usage records.
@@ -56,7 +58,8 @@ pub(super) async fn collect(
     Ok(())
 }
 
-/// Sends one small request to every pool. The request must be served, because there is no other traffic.
+/// Sends a small request to every pool after the run and records the outcome in the history. A healthy pool must serve
+/// the request, because there is no other traffic.
 async fn probe_pools(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
     let http = ChatClient::new()?;
     let key = "afterwards";
@@ -85,7 +88,8 @@ async fn probe_pools(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until there is a usage record for each arrival or the timeout expires, and returns all records.
+/// Waits until the gateway has as many usage records as the upstream received requests, or until a timeout expires.
+/// Returns all usage records.
 async fn wait_for_rows(admin: &Admin, recorder: &Recorder) -> anyhow::Result<Vec<crate::history::Row>> {
     let arrivals = recorder.finish()?.arrivals.len();
     // A node that failed to ship its usage records waits up to ten seconds before it retries.

@@ -26,12 +26,12 @@ use watch::{drain_upstream, show_progress, wait_cluster_idle, watch_nodes, watch
 
 /// The time allowed for clients to stop, which is longer than their request timeout.
 const CLIENT_STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// The maximum time by which a run is extended for nemeses that have not had a turn.
+/// The maximum time by which a run is extended so that every selected nemesis can inject its fault at least once.
 const OVERTIME_MAX: Duration = Duration::from_secs(180);
-/// The default number of log entries between snapshots.
+/// The gateway's default number of Raft log entries between snapshots.
 const DEFAULT_SNAPSHOT: u64 = 20_000;
 
-/// The specification of a run.
+/// The settings of one fault-injection test run, such as its seed, cluster size, workloads and nemeses.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -39,16 +39,17 @@ pub(crate) struct Plan {
     pub(crate) time: Duration,
     pub(crate) workloads: Vec<&'static Workload>,
     pub(crate) nemesis: String,
-    /// The distances that apply for the whole run.
+    /// The simulated round-trip time and jitter of each network link, which apply for the whole run.
     pub(crate) distances: Distances,
     /// Whether every link uses TLS.
     pub(crate) tls: bool,
     pub(crate) binaries: Binaries,
     /// Whether the gateways are the test build, in which each node has simulated clocks.
     pub(crate) with_clocks: bool,
-    /// The deliberate defect to enable, for the self-test.
+    /// The name of the deliberate defect to enable in the gateways during a self-test, or `None` for a normal run.
     pub(crate) sabotage: Option<String>,
-    /// A requested feature that this machine does not support, with the reason.
+    /// The `(name, reason)` of a harness feature that had to be skipped because this machine does not support it, e.g.
+    /// network namespaces.
     pub(crate) skipped: Option<(String, String)>,
     /// The report's folder.
     pub(crate) out: PathBuf,
@@ -234,7 +235,8 @@ fn keep_logs(out: &Path, nodes_dir: &Path) {
     let _ = std::fs::remove_dir_all(nodes_dir);
 }
 
-/// Checks a recorded history again.
+/// Runs the checkers again on the history in the report directory `dir` and rewrites the report. Returns the verdict
+/// and the report text.
 ///
 /// # Errors
 /// Returns an error if the history cannot be read or the report cannot be written.

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The time allowed for the cluster to become idle. A killed node releases its reservations immediately, and an
-/// unresponsive node after its lease and the longest request have ended.
+/// The time allowed for the cluster to become idle after the workload ends. A killed node's reservations are released
+/// immediately, but an unresponsive node's only after its lease and the longest request have ended.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Records the longest delay of a 1 ms ticker in each second.
+/// Detects stalls of the test machine by repeatedly sleeping for 1 ms. Once per second, records the longest oversleep
+/// in the history.
 pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
     let mut worst_us = 0;
     let mut noted_us = clock::boot_us();
@@ -63,7 +64,8 @@ pub(super) async fn show_progress(bar: ProgressBar, recorder: Arc<Recorder>, tim
     }
 }
 
-/// Waits until the nodes and the upstream are idle or the timeout expires. The checker judges anything that remains.
+/// Waits until no node and no upstream has work in progress, or until `IDLE_TIMEOUT` expires. A timeout is not an error
+/// here, because a checker later reports any work that remains.
 pub(super) async fn wait_cluster_idle(db: &Db) {
     let until = Instant::now() + IDLE_TIMEOUT;
     let admin = db.admin();
@@ -79,8 +81,8 @@ pub(super) async fn wait_cluster_idle(db: &Db) {
     }
 }
 
-/// Waits until a node is idle or the timeout expires, and returns what is still outstanding. The wait is needed because
-/// a lease may still be in the process of being released.
+/// Waits until `node` has no outstanding work or `IDLE_TIMEOUT` expires, and returns a description of each item that is
+/// still outstanding. The wait is needed because the node may still be releasing a lease.
 pub(super) async fn wait_node_idle(admin: &Admin, node: &Node) -> anyhow::Result<Vec<String>> {
     let until = Instant::now() + IDLE_TIMEOUT;
     loop {

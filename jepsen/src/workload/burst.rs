@@ -11,7 +11,8 @@ use std::time::Duration;
 
 const KEY: &str = "burst";
 
-/// The `burst` workload.
+/// The `burst` workload, in which clients send simultaneous waves of requests to expose accounting errors in rate
+/// limits.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "burst",
     description: "request waves over light traffic, on a bucket that refills fully and one that never does; late refunds",
@@ -73,8 +74,9 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     clients
 }
 
-/// Creates a wave generator. Requests have 100 tokens (several fit into a slice), 400 tokens, or 1,000 tokens for the
-/// refund test.
+/// Creates a client that sends waves of `calls` requests to `model`, with `gap_ms` between waves and a delay of
+/// `late_ms` within each wave. Depending on the model, each request reserves 100 tokens (several fit into one node's
+/// leased capacity), 400 tokens, or 1,000 tokens for the refund test.
 fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms: u64) -> Waves {
     let chat = Chat {
         model: model.to_owned(),

@@ -7,7 +7,8 @@ use serde_json::json;
 
 const KEY: &str = "capacity";
 
-/// The `capacity` workload.
+/// The `capacity` workload, which sends more load than the request, token and concurrency limits of several pools
+/// allow.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "capacity",
     description: "load above the request, token and concurrency limits, with mixed models and priorities",

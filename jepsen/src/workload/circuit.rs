@@ -8,7 +8,7 @@ use serde_json::json;
 const POOL: &str = "shaky";
 const KEY: &str = "circuit";
 
-/// The `circuit` workload.
+/// The `circuit` workload, in which a target fails periodically so that its circuit breaker opens and closes.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "circuit",
     description: "a target that fails for 9 s of every 15 s: its circuit breaker opens and allows one probe at a time",

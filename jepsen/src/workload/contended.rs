@@ -17,7 +17,8 @@ const KEY: &str = "contended";
 /// The name of a pool without limits, so that only the limits of the calling keys apply.
 const POOL: &str = "unlimited";
 
-/// The `contended` workload.
+/// The `contended` workload, which keeps demand above the limits on every node in order to measure how much of each
+/// limit is served.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "contended",
     description: "models and keys with one limit each, and constant demand above that limit on every node",

@@ -8,7 +8,8 @@ use serde_json::json;
 
 const KEY: &str = "degraded";
 
-/// The `degraded` workload.
+/// The `degraded` workload, which tests how each degraded mode serves requests when a node cannot reach a majority of
+/// the cluster.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "degraded",
     description: "one pool for each degraded mode, with demand above its limits",

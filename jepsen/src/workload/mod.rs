@@ -26,19 +26,23 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     /// The JSON fields of the request that creates the key, apart from the name.
     pub(crate) fields: serde_json::Value,
-    /// The daily token quota, if it is checked after the run.
+    /// The key's daily token quota. If it is set, the harness checks the remaining amount against the usage records
+    /// after the run.
     pub(crate) tokens_per_day: Option<u64>,
-    /// The daily budget in nano-USD, if it is checked after the run.
+    /// The key's daily budget in nano-USD. If it is set, the harness checks the remaining amount against the usage
+    /// records after the run.
     pub(crate) budget_per_day: Option<u64>,
-    /// The budget of the key's only session in nano-USD, if it is checked after the run.
+    /// The budget of the key's only session in nano-USD. If it is set, the harness checks the remaining amount against
+    /// the usage records after the run.
     pub(crate) session_budget: Option<u64>,
-    /// The daily token quota, if the key is a purse. Nearly all of the quota is consumed before the run.
+    /// The daily token quota of a key in the `purse` workload, or `None` for other keys. The harness consumes nearly
+    /// all of this quota before the run, so that clients compete for a small remainder.
     pub(crate) purse: Option<u64>,
     /// A pool that the key can call.
     pub(crate) model: &'static str,
 }
 
-/// The definition of a workload.
+/// A test workload: the pools, keys and clients that together exercise one guarantee of the gateway.
 #[derive(Debug)]
 pub(crate) struct Workload {
     /// The name of the workload on the command line.

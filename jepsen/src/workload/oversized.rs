@@ -8,15 +8,17 @@ use serde_json::json;
 
 const POOL: &str = "sizes";
 
-/// The limits allow 300 tokens in one request.
+/// The token rate limit of each caller. One request may use at most one minute of this rate, which is 300 tokens.
 const TOKENS_PER_SEC: u64 = 5;
 const BURST_TOKENS: u64 = 20;
 
-/// The values of `max_tokens` that fit, and those that never do.
+/// The range of `max_tokens` for requests that exceed the burst capacity but are still small enough to be admitted.
+/// Requests in the `OVERSIZED` range are never admitted.
 const LARGE: (u64, u64) = (30, 60);
 const OVERSIZED: (u64, u64) = (320, 900);
 
-/// The callers, each with its key, the kind and name of the tenant that limits the key, and its range of `max_tokens`.
+/// The callers in this workload, each as `(key name, tenant kind, tenant name, range of max_tokens)`. The tenant is the
+/// key, user or team whose rate limit applies.
 const CALLERS: [(&str, &str, &str, (u64, u64)); 4] = [
     ("large", "key", "large", LARGE),
     ("oversized", "key", "oversized", OVERSIZED),
@@ -24,7 +26,7 @@ const CALLERS: [(&str, &str, &str, (u64, u64)); 4] = [
     ("of-small-team", "team", "small-team", OVERSIZED),
 ];
 
-/// The `oversized` workload.
+/// The `oversized` workload, which sends requests that are larger than the burst capacity of a key, a user or a team.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "oversized",
     description: "requests above the burst, and above one minute of the rate, of a key, a user and a team with full buckets",

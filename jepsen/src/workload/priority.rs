@@ -9,10 +9,11 @@ use serde_json::json;
 
 const POOL: &str = "backlog";
 const KEY: &str = "priority";
-/// Each of these clients always has one request waiting. More of them would reach the queue timeout.
+/// The number of low-priority clients that keep the queue full, each with one request always waiting. With more
+/// clients, requests would hit the queue timeout.
 const BACKLOG_CLIENTS: u64 = 30;
 
-/// The `priority` workload.
+/// The `priority` workload, in which high-priority requests must overtake a queue that is always full.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "priority",
     description: "a queue that is always full, and urgent requests that must overtake it",

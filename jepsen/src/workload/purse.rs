@@ -10,16 +10,19 @@ use crate::history::Pool;
 use serde_json::json;
 
 const POOL: &str = "purses";
-/// The names of the purses, which are used in rotation.
+/// The names of the API keys whose small remaining quotas the clients compete for. The clients move to the next key
+/// every 20 s.
 const KEYS: [&str; 20] = [
     "purse-1", "purse-2", "purse-3", "purse-4", "purse-5", "purse-6", "purse-7", "purse-8", "purse-9", "purse-10",
     "purse-11", "purse-12", "purse-13", "purse-14", "purse-15", "purse-16", "purse-17", "purse-18", "purse-19",
     "purse-20",
 ];
-/// The size of each quota. Nearly all of it is consumed before the run, so that refills never reduce the usage to zero.
+/// The daily token quota of each key. Nearly all of it is consumed before the run, so that refunds during the run never
+/// reduce the recorded usage to zero.
 const LIMIT: u64 = 10_000_000;
 
-/// The `purse` workload.
+/// The `purse` workload, in which clients concurrently consume and refill small quotas to test that quota decisions are
+/// linearizable.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "purse",
     description: "small quotas that are consumed and refilled on any node, and must be linearizable",

@@ -12,7 +12,8 @@ const LARGE_QUOTA: u64 = 1_000_000_000;
 /// A quota that is exhausted within the first minute.
 const SMALL_QUOTA: u64 = 30_000;
 
-/// The `quota` workload.
+/// The `quota` workload, which uses daily token quotas and budgets and checks that the used and remaining amounts add
+/// up to each limit.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "quota",
     description: "keys with large and small daily token quotas or budgets, reconciled after the run",

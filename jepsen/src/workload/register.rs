@@ -10,7 +10,8 @@ use crate::history::{Pool, Register};
 const NAMES: [&str; 2] = ["register-a", "register-b"];
 const FIELDS: [&str; 2] = ["concurrent", "rps"];
 
-/// The `register` workload.
+/// The `register` workload, which writes, compare-and-sets and reads pool limits on any node to test that these
+/// operations are linearizable.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "register",
     description: "writes, compare-and-sets and reads of pool limits on any node, which must be linearizable",

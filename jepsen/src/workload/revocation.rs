@@ -4,7 +4,7 @@ use super::Workload;
 use crate::generator::{Generator, RevocationGenerator};
 use crate::history::Pool;
 
-/// The `revocation` workload.
+/// The `revocation` workload, which revokes API keys on one node and then tries to use them on any node.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "revocation",
     description: "keys that are created, used on any node, revoked on one node, and then used again",

@@ -8,12 +8,14 @@ use crate::history::Pool;
 use serde_json::json;
 
 const POOL: &str = "agents";
-/// A budget, expressed in tokens, that no run exhausts.
+/// The size of a session budget that is too large for any run to exhaust. The value is in tokens and is converted to
+/// nano-USD.
 const LARGE_BUDGET: u64 = 1_000_000_000;
-/// A budget, expressed in tokens, that is exhausted within the first minute.
+/// The size of a session budget that the clients exhaust within the first minute. The value is in tokens and is
+/// converted to nano-USD.
 const SMALL_BUDGET: u64 = 30_000;
 
-/// The `session` workload.
+/// The `session` workload, which tests budgets that all requests of one agent session share across all nodes.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "session",
     description: "a large and a small agent session budget, reconciled after the run",

@@ -13,7 +13,7 @@ const LARGE_QUOTA: u64 = 1_000_000_000;
 /// A quota that is exhausted within the first minute.
 const SMALL_QUOTA: u64 = 30_000;
 
-/// The `limited` workload.
+/// The `limited` workload, which tests keys that have every type of limit and whose user and team also have limits.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "limited",
     description: "keys with rate, concurrency, budget and daily token limits, whose user and team also have limits",

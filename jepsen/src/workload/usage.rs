@@ -9,7 +9,8 @@ use serde_json::json;
 const KEY: &str = "usage";
 const POOL: &str = "long";
 
-/// The `usage` workload.
+/// The `usage` workload, in which clients often abandon long responses to test that every request still gets a usage
+/// record.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "usage",
     description: "long responses, many of which the client abandons; each must have a usage record",

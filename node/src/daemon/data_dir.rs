@@ -7,7 +7,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The free space, in bytes, below which a disk counts as full. No log could keep growing for long with less.
+/// The free space, in bytes, below which the data directory's disk counts as full. With less space, the node's logs
+/// would soon fail to grow.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,7 +63,8 @@ impl DataDir {
         rustix::fs::statvfs(&self.path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN)
     }
 
-    /// Returns a message if the data was copied from another directory, which another process may be using.
+    /// Returns a warning if this data directory is a copy of another one, because another process may still be using
+    /// the original.
     ///
     /// The check uses the directory's inode number, which a move on the same disk preserves.
     pub(crate) fn copy_warning(&self) -> Option<String> {

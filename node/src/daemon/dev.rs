@@ -40,7 +40,8 @@ pub(super) struct DevArgs {
 }
 
 impl DevArgs {
-    /// Loads the configuration, locks the data directory and ensures that an admin key exists.
+    /// Prepares everything that a dev mode node needs to run: loads the configuration, locks the data directory and
+    /// ensures that an admin key exists. On failure, returns the error messages to print.
     pub(super) fn plan(self) -> Result<Plan, Vec<String>> {
         let mut data = None;
         let mut found = Vec::new();
@@ -97,7 +98,8 @@ impl DevArgs {
     }
 }
 
-/// Fills in the data directory and the built-in model of dev mode where the configuration sets none.
+/// Sets the dev mode defaults for the data directory and the built-in test model, unless the configuration already sets
+/// a directory or models. Returns a warning to print, if any.
 ///
 /// Earlier releases used the default data directory of `serve` when a file did not set one. If that directory contains
 /// dev data, it stays in use and a warning is returned. `root` is the directory that relative paths start from.
@@ -127,7 +129,8 @@ fn apply_defaults(config: &mut Config, origin: &BTreeMap<String, Layer>, root: &
     None
 }
 
-/// Generates the admin key on the first start, unless an admin key is configured.
+/// If no admin key is configured, points `config` to the `admin-key` file in the data directory, and generates that
+/// file on the first start. Returns `data` unchanged.
 fn admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
     if config.api.identity.admin_key.is_empty() {
         let path = data.path().join("admin-key");
@@ -173,7 +176,7 @@ pub(super) struct Banner {
     model: Option<String>,
     /// The providers and local servers that were discovered.
     discovered: Vec<DiscoveredProvider>,
-    /// Whether discovery of local servers was requested.
+    /// Whether the user passed `--local` to search for model servers on this machine, such as Ollama.
     searched_local: bool,
     /// Whether to open the console in a browser.
     opens_browser: bool,
@@ -181,7 +184,8 @@ pub(super) struct Banner {
 }
 
 impl Banner {
-    /// Chooses the model of the examples: a built-in one if there is one.
+    /// Creates a banner from the configuration. The example requests use a built-in test model if one is configured, or
+    /// otherwise the first model without a wildcard.
     fn from_config(config: &Config) -> Self {
         let exact_pools = || config.api.pools().filter(|(label, _)| !label.contains('*'));
         let built_in = exact_pools().find(|(_, pool)| pool.dialect == Dialect::Loopback);
@@ -190,7 +194,8 @@ impl Banner {
         Self { model, discovered: Vec::new(), searched_local: false, opens_browser: false, admin_key }
     }
 
-    /// Prints the address, the API key and two example lines to paste.
+    /// Prints the startup banner with the base URL, the API key and two example `curl` commands. Also opens the console
+    /// in a browser if that is enabled and possible.
     pub(super) fn print(&self, address: SocketAddr, key: &str, data_dir: &Path) {
         let console = self.admin_key.reveal().ok().map(|admin_key| console::link(address, &admin_key));
         let text = self.text(address, key, data_dir, console.as_deref().unwrap_or_default());
@@ -246,7 +251,8 @@ impl Banner {
     }
 }
 
-/// Returns whether the user is at a graphical desktop. Otherwise a browser would open in the terminal or not at all.
+/// Returns whether the process runs in a terminal on a graphical desktop, where a browser can be opened. Without a
+/// desktop, a text browser could take over the terminal.
 fn has_browser() -> bool {
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     std::io::stdout().is_terminal() && (has_screen || !cfg!(target_os = "linux"))

@@ -13,7 +13,7 @@ struct Provider {
     variable: &'static str,
     dialect: Dialect,
     base_url: &'static str,
-    /// The model names that are unique to this provider.
+    /// The name patterns that match only this provider's models, e.g. `claude-*`.
     models: &'static [&'static str],
     /// An inexpensive model to use in examples.
     example: &'static str,
@@ -74,16 +74,18 @@ const PROVIDERS: [Provider; 6] = [
 /// 2026-12.
 const LOCAL_SERVERS: [(&str, u16); 3] = [("Ollama", 11_434), ("vLLM", 8_000), ("LM Studio", 1_234)];
 
-/// The maximum time that a local server can take to list its models. It is on loopback, so distance does not matter.
+/// The timeout for a local model server to return its model list. The value can be short because the server is on
+/// loopback.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The maximum size of a model list response, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// A discovered provider or local server whose models are served.
+/// A provider or local model server that dev mode discovered and whose models it added to the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DiscoveredProvider {
-    /// The variable name or address through which the models were discovered.
+    /// How the provider was discovered, for display: the name of its API key environment variable, or the name and
+    /// address of a local server.
     pub(super) source: String,
     /// The model names or name patterns.
     pub(super) models: Vec<String>,
@@ -91,7 +93,8 @@ pub(super) struct DiscoveredProvider {
     pub(super) example: String,
 }
 
-/// Adds the providers whose API keys are in the environment. Models that are already configured are unchanged.
+/// Adds to `config` the models of each known provider whose API key is set in the environment, and returns those
+/// providers. Models that are already configured are unchanged.
 pub(super) fn add_providers(config: &mut Config) -> Vec<DiscoveredProvider> {
     let mut found = Vec::new();
     for provider in &PROVIDERS {
@@ -113,7 +116,8 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<DiscoveredProvider> {
     found
 }
 
-/// Adds the models of the local servers that respond.
+/// Queries the default ports of Ollama, vLLM and LM Studio on this machine and adds their models to `config`. Returns
+/// the servers that listed at least one model.
 pub(super) fn add_local(config: &mut Config) -> Vec<DiscoveredProvider> {
     let responding = LOCAL_SERVERS.iter().filter_map(|(name, port)| {
         let address = SocketAddr::from(([127, 0, 0, 1], *port));

@@ -8,10 +8,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The file descriptors reserved for databases, Redis, other nodes, the log and other files.
 const RESERVED_FDS: u64 = 256;
 
-/// The minimum number of client connections for a usable gateway.
+/// The lower bound for the client connection limit that is derived from the open file limit. With fewer connections,
+/// the gateway would be unusable.
 const CONNECTIONS_MIN: usize = 16;
 
-/// Raises the soft limit to the hard limit. Returns the resulting limit, or `None` if there is no limit.
+/// Raises the process's soft limit on open files to the hard limit. Returns the resulting limit, or `None` if there is
+/// no limit.
 pub(super) fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     // On failure, the limit that the system administrator chose stays in effect.

@@ -39,7 +39,7 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
     started.map_err(|error| anyhow::anyhow!("failed to initialize logging: {error}"))
 }
 
-/// A writer that sends a log line to standard error along with the trace of its request.
+/// A writer that sends each log line to standard error, and adds the trace ID of the current request if there is one.
 struct TracedLine {
     is_json: bool,
 }

@@ -9,7 +9,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 use store::db::{Database, DatabaseError};
 
-/// The maximum time to wait for a database that has just been started.
+/// The maximum time for which `gatewayd migrate` retries while the database is unavailable, e.g. because the database
+/// server is still starting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Migrates the configured database.

@@ -6,7 +6,8 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// The file contents, e.g. `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.1.0"}`.
+/// The contents of `ready.json`, which exists while the node is serving, e.g.
+/// `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.1.0"}`.
 #[derive(Debug, Serialize)]
 struct Content {
     address: SocketAddr,
@@ -15,20 +16,21 @@ struct Content {
     version: &'static str,
 }
 
-/// A guard for the file. Dropping the guard removes the file.
+/// A guard for the `ready.json` file, which signals that the node is serving. Dropping the guard removes the file.
 #[derive(Debug)]
 pub(super) struct ReadyFile {
     path: PathBuf,
 }
 
 impl ReadyFile {
-    /// Removes the file left by a killed process, because it would contain the wrong address.
+    /// Removes any `ready.json` that a killed process left in `data_dir`, because the address in that file may be
+    /// stale.
     pub(super) fn clear(data_dir: &Path) {
         // The file usually does not exist. If it cannot be removed, writing the new file reports the error.
         let _ = std::fs::remove_file(data_dir.join("ready.json"));
     }
 
-    /// Writes the file atomically to signal that the node is serving.
+    /// Atomically writes `ready.json` in `data_dir` to signal that the node is serving at `address`.
     ///
     /// # Errors
     ///
@@ -42,7 +44,7 @@ impl ReadyFile {
         Ok(Self { path })
     }
 
-    /// Removes the file to signal that the node no longer accepts requests.
+    /// Removes `ready.json` to signal that the node no longer accepts requests.
     pub(super) fn remove(self) {
         drop(self);
     }

@@ -8,15 +8,16 @@ use config_loader::{Config, FileArgs, find_file};
 use jobs::{Job, Jobs, Schedule, blocking};
 use std::time::Duration;
 
-/// The interval between checks of the file.
+/// The interval at which the configuration file is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The most recently loaded configuration.
+/// The state of the job that reloads the configuration file: the file's location, its last seen text and the
+/// configuration in effect.
 pub(super) struct Reload {
     files: FileArgs,
     text: String,
     config: Config,
-    /// Whether the latest text was loaded without problems.
+    /// Whether the configuration file was valid when it last changed.
     is_valid: bool,
 }
 
@@ -27,7 +28,7 @@ impl Reload {
         Self { text: read(&files).unwrap_or_default(), files, config, is_valid: true }
     }
 
-    /// Starts the job that checks the file for changes.
+    /// Starts the job that polls the configuration file and applies changed models and aliases through `admin`.
     pub(super) fn start(self, jobs: &Jobs, admin: Admin) {
         jobs.schedule(Job::new("config-reload"), Schedule::every(POLL_INTERVAL), (self, admin), |(reload, admin)| {
             Box::pin(async move {

@@ -42,12 +42,12 @@ impl ShutdownSignals {
         Ok(Self { signals })
     }
 
-    /// Waits for the first signal.
+    /// Waits for the first shutdown signal, which requests a graceful shutdown.
     pub(super) async fn wait_first(&self) {
         self.wait_for_count(1).await;
     }
 
-    /// Waits for the second signal.
+    /// Waits for a second shutdown signal, which requests an immediate exit.
     pub(super) async fn wait_second(&self) {
         self.wait_for_count(2).await;
     }

@@ -7,7 +7,8 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-/// The protocol files, each with an attribute for the one lint that its generated code violates.
+/// The `.proto` files to compile, as `(file name without extension, lint attribute)`. The attribute is added to the
+/// generated module to allow the one lint that its code violates.
 const FILES: [(&str, &str); 2] = [
     (
         "ledger",

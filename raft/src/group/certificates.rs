@@ -11,7 +11,7 @@ use crate::types::NodeId;
 use base::Problem;
 use base::clock;
 
-/// The interval at which the certificate files are checked for changes. Local; no network is involved.
+/// The interval at which the certificate files on the local disk are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time before a certificate expires at which warnings start.
@@ -60,14 +60,15 @@ impl Participant {
         self.dialer().tls().map(Tls::expiries).unwrap_or_default()
     }
 
-    /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
-    /// certificate error.
+    /// Returns why connections from this node to the member `node` are rejected, e.g. a certificate error or an
+    /// incompatible protocol version. Returns `None` if no rejection is known.
     pub fn rejection(&self, node: NodeId) -> Option<String> {
         self.dialer().rejection(node)
     }
 }
 
-/// Watches the certificate files until the node leaves the cluster.
+/// Reloads the peer certificates when their files change, and logs warnings before they expire. Runs until the node
+/// leaves the cluster or shuts down.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     let Some(tls) = group.dialer().tls().cloned() else { return };
     let node = group.identity().node_id;
@@ -84,7 +85,8 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-/// Changes to the certificate files that have not been applied.
+/// The state for reloading changed certificate files: the changed contents that the last poll read but did not apply,
+/// and the last problem that was logged.
 #[derive(Debug, Default)]
 struct Changes {
     seen: Option<Result<Pem, Problem>>,
@@ -92,8 +94,8 @@ struct Changes {
 }
 
 impl Changes {
-    /// Applies changed files once their contents are the same in two consecutive checks. The delay is needed because
-    /// the three files are not written atomically.
+    /// Reloads the certificates once two consecutive polls have read the same changed contents. The delay is needed
+    /// because the certificate, key and CA files are not replaced atomically.
     fn apply_if_stable(&mut self, tls: &Tls, node: NodeId, read: Result<Pem, Problem>) {
         if read.as_ref().is_ok_and(|pem| tls.is_using(pem)) {
             return *self = Self::default();
@@ -118,8 +120,8 @@ impl Changes {
     }
 }
 
-/// The most recent expiration warning for each file: the status that was reported, and the boot clock time of the
-/// report.
+/// The last expiration warning for each certificate file, as `(status, boot clock time in microseconds)`, keyed by
+/// configuration key. Used to repeat a warning only once per day.
 #[derive(Debug, Default)]
 struct ExpiryWarnings(BTreeMap<&'static str, (ExpiryStatus, u64)>);
 

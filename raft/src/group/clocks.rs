@@ -10,14 +10,15 @@ use crate::types::NodeId;
 use base::clock;
 use parking_lot::Mutex;
 
-/// The maximum difference between clocks that are considered to agree. It far exceeds both the network latency between
-/// nodes and the skew between synchronized clocks.
+/// The maximum difference, in microseconds, at which two nodes' wall clocks still count as agreeing. The value far
+/// exceeds both the network latency between nodes and the skew between synchronized clocks.
 pub const SKEW_MAX_US: u64 = 5_000_000;
 
 /// The interval at which the warning about a skewed clock is repeated.
 const WARN_INTERVAL_US: u64 = 3_600_000_000;
 
-/// The boot clock time at which a member's clock was queried.
+/// The local boot clock time, in microseconds, at which a request for a member's wall clock time was sent. Used to
+/// correct the response for network delay.
 pub(super) struct ClockProbe(u64);
 
 impl ClockProbe {
@@ -25,8 +26,9 @@ impl ClockProbe {
         Self(clock::boot_us())
     }
 
-    /// Returns how far the member's wall clock is ahead of this node's, or `None` if the member's build does not report
-    /// its time. The error is at most half of the response time.
+    /// Returns how many microseconds a member's wall clock is ahead of this node's, given the time `theirs_us` that the
+    /// member just reported. The result is accurate to half the round-trip time. Returns `None` if `theirs_us` is 0,
+    /// which builds that do not report their time send.
     pub(super) fn ahead_us(&self, theirs_us: u64) -> Option<i64> {
         let way_us = clock::boot_us().saturating_sub(self.0) / 2;
         let ours_us = clock::wall_us().saturating_sub(way_us);
@@ -34,14 +36,14 @@ impl ClockProbe {
     }
 }
 
-/// The result of the latest clock comparison.
+/// The shared state of wall clock skew detection, including the latest comparison of the members' clocks.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     comparison: ClockComparison,
-    /// Whether a majority has reported its time since this node started.
+    /// Whether a majority of the voters has reported its wall clock time at least once since this node started.
     is_known: bool,
     /// The nodes whose clocks were reported as skewed, with the boot clock time of each report.
     reported: BTreeMap<NodeId, u64>,
@@ -75,13 +77,14 @@ impl Participant {
 }
 
 impl Clocks {
-    /// Returns whether a majority has reported its time since this node started.
+    /// Returns whether a majority of the voters has reported its wall clock time at least once since this node started.
     pub(super) fn is_known(&self) -> bool {
         self.0.lock().is_known
     }
 
-    /// Compares the members' clocks, and converts their offsets from this node's clock into offsets from the majority's
-    /// time.
+    /// Determines the wall clock time that a majority of the voters agrees on, adopts it as the cluster time, and logs
+    /// skewed clocks. Rewrites each `clock_ahead_us` in `members` to be relative to that time instead of this node's
+    /// clock.
     pub(super) fn compare(&self, own_id: NodeId, members: &mut [(Member, Option<MemberStatus>)]) {
         let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
         let voter_statuses = members.iter().filter(|(member, _)| member.role == Role::Voter);
@@ -132,8 +135,9 @@ impl Clocks {
     }
 }
 
-/// Returns the clock offset that a majority of all voters agrees on. Returns `None` if too few voters responded or
-/// their clocks differ.
+/// Returns how far the time that a majority of voters agrees on is ahead of this node's clock, in microseconds.
+/// `ahead_us` has the offset of each voter that responded. Returns `None` if too few voters responded or no majority is
+/// within `SKEW_MAX_US` of each other.
 fn majority_offset(mut ahead_us: Vec<i64>, voters: usize) -> Option<i64> {
     ahead_us.sort_unstable();
     let majority = voters / 2 + 1;

@@ -11,19 +11,23 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::Participant;
 use base::clock;
 
-/// The interval at which the leader checks its own membership. Local; no network is involved.
+/// The interval at which the leader checks its local Raft state for a membership change that is stuck in joint
+/// consensus.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time within which the initiator of a change is expected to start the second step.
+/// The time for which a membership change may stay in joint consensus (its first step) before the leader treats it as
+/// interrupted and performs the second step itself.
 ///
 /// Both steps run on the leader, and the time is measured from the commit of the first step, so distance cannot affect
 /// it.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// The timeout for the second step, after which the step is retried.
+/// The timeout for the second step of a membership change, which leaves joint consensus. The step is retried after a
+/// timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks for interrupted membership changes until the node leaves the cluster. Only the leader completes them.
+/// Completes membership changes that are stuck in joint consensus, whenever this node is the leader. Runs until the
+/// node leaves the cluster or shuts down.
 pub(super) async fn finish(group: Participant, reporter: &jobs::Reporter) {
     let mut seen = None;
     while !group.has_ended() {

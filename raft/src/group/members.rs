@@ -16,8 +16,8 @@ use crate::types::NodeId;
 /// The maximum number of attempts for a membership change while the leader is changing.
 const ATTEMPTS_MAX: usize = 20;
 
-/// The pause before a change is retried while there is no leader. All attempts together outlast an election at any
-/// supported distance.
+/// The delay before a membership change is retried while there is no leader. `ATTEMPTS_MAX` such delays outlast an
+/// election at any supported network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A member's role in the cluster.
@@ -38,7 +38,8 @@ pub struct Member {
     pub addr: String,
     /// The member's role.
     pub role: Role,
-    /// The index of the last entry that the leader has replicated to the member. It is `None` on other nodes.
+    /// The index of the last log entry that the leader has replicated to the member. Only the leader tracks this index,
+    /// so it is `None` if this node is not the leader.
     pub matched: Option<u64>,
 }
 
@@ -53,13 +54,16 @@ pub struct MemberStatus {
     pub applied: Option<u64>,
     /// The digests of the member's state, keyed by the log index at which they were calculated.
     pub digests: BTreeMap<u64, u128>,
-    /// The format of the digested state. Digests of different formats cannot be compared.
+    /// The version of the state encoding from which `digests` were computed. Digests with different versions cannot be
+    /// compared.
     pub digest_format: u32,
-    /// Whether the member's state differs from what applying the log produced. Only a thorough check detects this.
+    /// Whether the member's integrity check found that its state is corrupt. The check runs only for
+    /// [`Participant::inspect`], so the value is otherwise `false`.
     pub is_corrupt: bool,
     /// The version of the member's build.
     pub version: String,
-    /// The highest feature level that the member's build supports.
+    /// The highest cluster feature level that the member's build supports. Feature levels keep new log formats disabled
+    /// during a rolling upgrade.
     pub level: u32,
     /// The earlier of the expiration times of the member's certificate and its CA certificate, in seconds since the
     /// Unix epoch. It is `None` if the member has no certificate.
@@ -89,14 +93,16 @@ impl From<peer::StatusResponse> for MemberStatus {
     }
 }
 
-/// The maximum time that a member may take to report its status. The measured network time is added to it.
+/// The timeout for a status query to a member, excluding network time. An allowance based on the measured round-trip
+/// time is added for each query.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The status timeout for a thorough check, in which the member first verifies its entire state.
+/// The timeout for a status query from `Participant::inspect`. It is long because the member first verifies its entire
+/// state.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reason why a membership change did not complete. The variants are distinguished by what the caller should do
-/// next.
+/// An error from changing the cluster membership or transferring leadership. The variant tells the caller whether the
+/// change may have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// The cluster has no leader.
@@ -164,7 +170,8 @@ impl Participant {
         members
     }
 
-    /// Returns whether the members' ledgers differ and no majority agrees on any of them.
+    /// Returns whether the last digest comparison found that the members' replicated states differ, with no majority to
+    /// show which state is correct.
     pub fn ledgers_differ(&self) -> bool {
         self.inner.ledgers_differ.load(Ordering::Relaxed)
     }
@@ -180,7 +187,7 @@ impl Participant {
         Some(metrics.membership_config.membership().get_node(&node)?.addr.clone())
     }
 
-    /// Adds a node as a learner, which receives the log but cannot vote.
+    /// Adds a node as a learner, which receives the log but cannot vote. Returns the log index of the change.
     ///
     /// # Errors
     /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
@@ -190,7 +197,7 @@ impl Participant {
         })
     }
 
-    /// Promotes a learner to a voter.
+    /// Promotes a learner to a voter. Returns the log index of the change.
     ///
     /// # Errors
     /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
@@ -198,7 +205,7 @@ impl Participant {
         Box::pin(async move { self.change(Change::Promote(node)).await })
     }
 
-    /// Removes a member from the cluster.
+    /// Removes a member from the cluster. Returns the log index of the change.
     ///
     /// # Errors
     /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
@@ -206,7 +213,7 @@ impl Participant {
         Box::pin(async move { self.change(Change::Remove(node)).await })
     }
 
-    /// Transfers leadership to another voter.
+    /// Transfers leadership to the voter `node`. Returns the last applied log index after the transfer.
     ///
     /// # Errors
     /// Returns a [`ChangeError`] if there is no leader, the transfer is rejected, or the outcome is unknown.
@@ -247,8 +254,8 @@ impl Participant {
         })
     }
 
-    /// Transfers leadership to a voter that is not leaving, if there is one. This is used while an operator drains this
-    /// node.
+    /// Transfers leadership away from this node while an operator drains it. Does nothing if no other voter is
+    /// available that is not being drained too.
     pub(crate) async fn step_down(&self) {
         let stays = |&node: &NodeId| self.inner.applier.with_machine(|machine| !machine.is_leaving(node));
         let Some(node) = self.successor().await.filter(stays) else { return };
@@ -260,7 +267,8 @@ impl Participant {
         }
     }
 
-    /// Sends a change to the current leader, and retries if the leader is unknown or has changed.
+    /// Sends a membership change or leadership transfer to the current leader, and retries if the leader is unknown or
+    /// has changed. Returns the log index at which the change completed.
     async fn change(&self, change: Change) -> Result<u64, ChangeError> {
         for _ in 0..ATTEMPTS_MAX {
             let leadership = *self.leadership().borrow();

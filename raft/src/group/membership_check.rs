@@ -10,19 +10,20 @@ use super::Participant;
 use crate::network;
 use base::clock;
 
-/// The interval between membership checks. A check does not wait for the previous check, so distance cannot affect the
-/// interval.
+/// The interval at which this node asks the leader to confirm that it is still a member. A check starts even if the
+/// previous one is still running, so network latency does not lengthen the interval.
 const CHECK_INTERVAL: Duration = Duration::from_millis(700);
 
-/// The timeout for one check. A check takes at most three round trips on an open connection, and the remaining time is
-/// a margin for busy machines.
+/// The timeout for one check that a majority still recognizes this node as a member. A check takes at most three round
+/// trips on an open connection, and the remaining time is a margin for busy machines.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time without confirmation after which a node counts as isolated. It is longer than a failover between nearby
-/// nodes.
+/// The time, in microseconds, after which a node counts as isolated if no majority has confirmed its membership. The
+/// value is longer than a leader failover on a low-latency network.
 const ISOLATED_AFTER_US: u64 = 2_200_000;
 
-/// The number of round trips added to `ISOLATED_AFTER_US`: the pre-vote, the vote, the first heartbeat, a check, and a
+/// The number of network round trips by which `ISOLATED_AFTER_US` is extended, so that a failover on a slow network is
+/// not mistaken for isolation. They cover the pre-vote, the vote, the first heartbeat, one membership check, and a
 /// margin for a second election.
 const FAILOVER_ROUND_TRIPS: u64 = 10;
 
@@ -37,17 +38,19 @@ pub enum Contact {
     Removed,
 }
 
-/// The results of the membership checks.
+/// The state of the periodic check that a majority still recognizes this node as a member: when it last succeeded, and
+/// whether the node was removed.
 #[derive(Debug)]
 pub(super) struct Confirmations {
     confirmed_at_us: AtomicU64,
     is_removed: AtomicBool,
-    /// The round trip to the farthest member.
+    /// The highest measured round-trip time to any other member, in microseconds.
     round_trip_us: AtomicU64,
 }
 
 impl Confirmations {
-    /// Creates a state that counts as confirmed, which gives a starting node time to reach the other members.
+    /// Creates the state as if a majority had just confirmed this node's membership. This gives a starting node time to
+    /// reach the other members before it counts as isolated.
     pub(super) fn new() -> Self {
         Self {
             confirmed_at_us: AtomicU64::new(clock::boot_us()),
@@ -75,7 +78,8 @@ impl Confirmations {
     }
 }
 
-/// Checks this node's membership periodically until the node leaves the cluster.
+/// Periodically checks that a majority still recognizes this node as a member, and records each result. Runs until the
+/// node leaves the cluster or shuts down.
 pub(super) async fn run(group: Participant, reporter: &jobs::Reporter) {
     while !group.has_ended() {
         let farthest = group.members().iter().filter_map(|member| group.round_trip(member.id)).max();

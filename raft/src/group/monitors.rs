@@ -5,7 +5,8 @@ use super::{Participant, certificates, interrupted_change, membership_check, rou
 use crate::divergence;
 use jobs::Job;
 
-/// Starts the jobs, which run until the node leaves the cluster.
+/// Starts the background jobs that monitor stalls, peer latency, certificates, state divergence and membership. The
+/// jobs run until the node leaves the cluster or shuts down.
 pub(super) async fn start(group: &Participant) {
     let jobs = group.jobs();
     let job = |name| Job::new(name).outlives_stores().reported_elsewhere();

@@ -13,32 +13,34 @@ use super::{Member, Participant, Role};
 use crate::network::{self, Dialer, Lane};
 use crate::types::NodeId;
 
-/// The interval at which the membership is checked and the estimates are updated. It polls local state.
+/// The interval at which the list of peers to ping and the round-trip estimates are refreshed from local state.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The pause between probes that measure the round trip or reconnect. A probe has no timeout, so distance cannot make
-/// it fail.
+/// The delay between pings to a peer that measure the round-trip time or retry a failed connection. Pings have no
+/// timeout, so high latency cannot make them fail.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause between probes of the other open connections.
+/// The delay between pings on the established peer connections that are not used to measure round-trip time, which are
+/// all except `Lane::Control`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The round-trip time from which a peer counts as distant. Below this value, waiting for the previous message costs
-/// less than the resulting batching saves.
+/// The round-trip time at or above which a peer counts as distant, so that messages are pipelined. Below this value, it
+/// is cheaper to wait for the previous message and batch the ones that accumulate.
 const DISTANT_FROM: Duration = Duration::from_millis(5);
 
-/// The round-trip time below which a distant peer counts as nearby again. The gap to `DISTANT_FROM` keeps the leader
-/// from copying its ledger repeatedly.
+/// The round-trip time below which a distant peer counts as nearby again. The value is lower than `DISTANT_FROM` to add
+/// hysteresis, because the leader copies its ledger each time it switches to pipelining.
 const NEARBY_BELOW: Duration = Duration::from_millis(4);
 
-/// Estimates that the request path reads, in microseconds. Zero means nearby.
+/// Cached round-trip times to the leader and to a majority of the voters, which request handling can read without a
+/// lock. A time of zero means that the latency is negligible.
 #[derive(Debug)]
 pub(super) struct Distances {
-    /// The round trip to the farthest member of the nearest majority.
+    /// The round-trip time needed to reach a majority of the voters, in microseconds. Zero if the time is negligible.
     majority_us: AtomicU64,
-    /// The round trip to the leader; zero on the leader.
+    /// The round-trip time to the leader, in microseconds. Zero if the time is negligible or this node is the leader.
     leader_us: AtomicU64,
-    /// The longest round trip that the election timeouts support.
+    /// The longest round-trip time between members at which the configured election timeouts still work reliably.
     supported: Duration,
 }
 
@@ -61,13 +63,14 @@ impl Participant {
         measured.filter(|&(_, round_trip)| round_trip > self.inner.distances.supported).collect()
     }
 
-    /// Returns the round-trip time of a commit on this node; `None` if a majority is nearby.
+    /// Returns the round-trip time that this node needs to reach a majority, and thus to commit an entry as the leader.
+    /// Returns `None` if the time is negligible (below about 5 ms).
     pub(crate) fn commit_round_trip(&self) -> Option<Duration> {
         distant(self.inner.distances.majority_us.load(Ordering::Relaxed))
     }
 
-    /// Returns the longer of a decision's two round trips: to the leader, and to a majority. Returns `None` if both are
-    /// nearby.
+    /// Returns the greater of this node's round-trip times to the leader and to a majority, which both delay an
+    /// admission decision by the leader. Returns `None` if both are negligible (below about 5 ms).
     pub fn decision_round_trip(&self) -> Option<Duration> {
         let Distances { majority_us, leader_us, .. } = &self.inner.distances;
         distant(majority_us.load(Ordering::Relaxed).max(leader_us.load(Ordering::Relaxed)))
@@ -94,7 +97,8 @@ fn distant(round_trip_us: u64) -> Option<Duration> {
     (round_trip_us > 0).then(|| Duration::from_micros(round_trip_us))
 }
 
-/// Runs the probes of all current members until the node leaves the cluster.
+/// Keeps ping tasks running for every other current member, and updates the round-trip estimates from their
+/// measurements. Runs until the node leaves the cluster or shuts down.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     let own_id = group.identity().node_id;
     let mut probes: BTreeMap<(NodeId, String), JoinSet<()>> = BTreeMap::new();
@@ -115,7 +119,8 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     group.dialer().retain_channels(|_, _| false);
 }
 
-/// Sends requests on one persistent channel, which reconnects it if necessary.
+/// Pings `node` in an endless loop on the persistent connection for `lane`, which keeps that connection open. Pings on
+/// `Lane::Control` also record the round-trip time.
 async fn probe(dialer: Dialer, node: NodeId, addr: String, lane: Lane) {
     let mut was_connected = false;
     loop {

@@ -44,8 +44,8 @@ pub struct Settings {
     pub node_id: NodeId,
     /// The peer connection settings, or `None` for a single-node cluster that no other node joins.
     pub peer: Option<Peer>,
-    /// The initial members of a new cluster, including this node. The list is empty if the node waits to be added to an
-    /// existing cluster.
+    /// The `(node ID, peer address)` of each initial member of a new cluster, including this node. The list is empty if
+    /// the node waits to be added to an existing cluster.
     pub members: Vec<(NodeId, String)>,
     /// The interval between the leader's heartbeats. It must be the same on every node.
     pub heartbeat_ms: u64,
@@ -58,9 +58,10 @@ pub struct Settings {
     pub keep_entries: u64,
     /// The maximum time at startup for the cluster to elect a leader and for this node to apply its existing log.
     pub start_ms_max: u64,
-    /// A histogram hook that receives the time from each log write or vote until it is durable.
+    /// A callback that receives the time that each Raft log append or saved vote took to become durable, for a latency
+    /// histogram.
     pub on_append: Option<LatencyHook>,
-    /// A histogram hook that receives the duration of each sync.
+    /// A callback that receives the duration of each `fsync` of the Raft log, for a latency histogram.
     pub on_fsync: Option<LatencyHook>,
     /// The job runner that supervises this member's tasks.
     pub jobs: jobs::Jobs,
@@ -98,8 +99,9 @@ impl Settings {
         Duration::from_millis(self.election_ms.0 / 2)
     }
 
-    /// Returns the heartbeat timeout: a quarter more than the longest round trip. It is kept short because openraft
-    /// checks election timeouts five times in this period.
+    /// Returns the timeout for a heartbeat response, in milliseconds: 1.25 times `round_trip_max`, but at least the
+    /// heartbeat interval. The value is kept short because openraft also derives from it how often election timeouts
+    /// are checked (five times per period).
     fn heartbeat_timeout_ms(&self) -> u64 {
         self.heartbeat_ms.max(self.election_ms.0 * 5 / 8)
     }

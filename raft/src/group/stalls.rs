@@ -14,10 +14,11 @@ use tokio::time::Instant;
 use super::{Participant, clocks};
 use base::clock;
 
-/// The interval at which the clocks are read. Local; no network is involved.
+/// The interval at which the local clocks are read to detect process stalls and clock jumps.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The shortest stall that is reported, which is almost as long as a lease. It is measured on local clocks.
+/// The minimum duration of a process stall that is reported, as measured on local clocks. A stall of this length almost
+/// lets the node's 2.5 s lease expire.
 const STALL_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// The total time for which this process has stalled, and the most recent stall.
@@ -40,7 +41,8 @@ impl Participant {
     }
 }
 
-/// A reading of the timer clock, the boot clock and the wall clock.
+/// Simultaneous readings of three clocks: the monotonic clock (which stops during a machine suspend), the boot clock
+/// (which does not), and the wall clock.
 struct ClockReading {
     timers: Instant,
     boot_us: u64,
@@ -53,7 +55,7 @@ impl ClockReading {
     }
 }
 
-/// The stalls and clock jumps between two readings.
+/// The stalls and wall clock jumps that were detected between two consecutive `ClockReading`s.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Interval {
     /// The time for which the machine was suspended.
@@ -97,7 +99,8 @@ impl Interval {
     }
 }
 
-/// Reads the clocks periodically until the node leaves the cluster.
+/// Detects and logs process stalls, machine suspends and wall clock jumps by reading the clocks periodically. Runs
+/// until the node leaves the cluster or shuts down.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     let mut before = ClockReading::now();
     while !group.has_ended() {

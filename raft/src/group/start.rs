@@ -137,7 +137,8 @@ impl From<OpenError> for StartError {
     }
 }
 
-/// The opened contents of a data directory, which have been verified to belong together.
+/// An opened data directory: its lock, Raft log store, snapshots and node identity, which have been verified to belong
+/// together.
 pub(crate) struct DiskState {
     pub(crate) lock: File,
     pub(crate) store: Store,
@@ -209,7 +210,8 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     Ok(file)
 }
 
-/// Loads or creates this node's identity, and verifies that the store belongs to it.
+/// Loads this node's identity file, or creates it on the first start. Verifies that the file matches the configured
+/// node ID and the Raft log in `store`.
 async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartError> {
     let path = settings.data_dir.join(identity::FILE);
     let known = Identity::read(&path).map_err(|reason| StartError::Corrupt { path: path.clone(), reason })?;
@@ -323,7 +325,7 @@ pub(crate) async fn enable_elections(
     recovered.map(|_| ()).map_err(|error| stopped(error.to_string()))
 }
 
-/// A node's position in the cluster right after Raft has started.
+/// The kind of cluster that a node finds itself in when Raft has started, which determines the remaining startup steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartState {
     /// The node is the only voter.
@@ -334,10 +336,11 @@ pub(crate) enum StartState {
     Bootstrap,
 }
 
-/// The pause before unreachable initial members are retried. It starts after the failure, so distance cannot affect it.
+/// The delay before cluster bootstrap tries again to reach initial members that did not respond.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Bootstraps a cluster once all initial members are reachable and have adopted the cluster ID.
+/// Forms a new multi-node cluster. Waits until every initial member is reachable and has accepted this node's cluster
+/// ID, and then initializes Raft with those members.
 pub(crate) async fn bootstrap(
     raft: Raft<TypeConfig, Applier>,
     dialer: Dialer,

@@ -17,7 +17,7 @@ use crate::types::{NodeId, TypeConfig};
 pub struct Leadership {
     /// The latest term that this node has seen.
     pub term: u64,
-    /// The leader of that term, if there is one.
+    /// The leader in `term`, or `None` if this node knows of no leader.
     pub leader: Option<NodeId>,
     /// Whether this node is the leader.
     pub is_leader: bool,

@@ -17,7 +17,7 @@ pub(crate) const OPS_BYTES_MAX: usize = MAX_PAYLOAD_BYTES - ENTRY_HEAD_MAX;
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) ops: Vec<Op>,
-    /// For each operation, the index of the original operation that it equals or was split from.
+    /// For each element of `ops`, the index in the unsplit list of the operation that it came from.
     original_indexes: Vec<usize>,
 }
 
@@ -63,12 +63,13 @@ impl Part {
     }
 }
 
-/// The combined outcomes of a plan whose operations span several entries.
+/// Collects the outcomes of a list of operations that had to be split across several log entries, in the original order
+/// of the operations.
 #[derive(Debug)]
 pub(crate) struct PartOutcomes {
     outcomes: Vec<Outcome>,
-    /// The pools that have run out of capacity. Later requests in their queues must not be admitted, just as within a
-    /// single entry.
+    /// The pools that ran out of capacity in an earlier entry of the split. Later requests for these pools are not
+    /// admitted, so that they cannot overtake earlier requests in the queue.
     exhausted_pools: BTreeSet<PoolId>,
 }
 
@@ -78,8 +79,8 @@ impl PartOutcomes {
         Self { outcomes: vec![Outcome::Nothing; count], exhausted_pools: BTreeSet::new() }
     }
 
-    /// Builds the next entry, omitting requests for pools that have run out of capacity. Also returns the original
-    /// index of each operation.
+    /// Builds the log entry for `part`, with the term and timestamp of `template`. Omits requests for pools that have
+    /// already run out of capacity. Returns the entry and, for each of its operations, the index in the unsplit list.
     pub(crate) fn next(&mut self, part: Part, template: &Entry) -> (Entry, Vec<usize>) {
         let mut ops = Vec::with_capacity(part.ops.len());
         let mut original_indexes = Vec::with_capacity(part.ops.len());

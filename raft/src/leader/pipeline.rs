@@ -21,17 +21,20 @@ use super::PendingOps;
 use crate::group::{ConsensusError, Group};
 use crate::replica::Replica;
 
-/// The number of entries per round trip. A message waits at most this fraction of a round trip for the next entry.
+/// The maximum number of log entries that the leader proposes per commit round trip while pipelining. With 8, an
+/// incoming message waits at most an eighth of a round trip for the next entry.
 const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 
-/// The limit on entries in flight. Messages are batched while it is reached, e.g. when a disk stalls.
+/// The maximum number of log entries that are proposed but not yet committed. At this limit, e.g. when a disk stalls,
+/// incoming messages accumulate into the next entry.
 const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
-/// The number of log entries between calls to `cache_digest` on the copy. The copy tracks changed rows for its digest
-/// until that call.
+/// The number of log entries between calls to `cache_digest` on the leader's speculative copy of the ledger. The call
+/// clears the list of changed rows that the copy keeps for its digest, which would otherwise keep growing.
 const ENTRIES_PER_DIGEST: u64 = 64;
 
-/// An entry whose proposal has completed.
+/// A pipelined log entry whose proposal has succeeded or failed, with the replies and the callers that were waiting for
+/// it.
 pub(super) struct CompletedEntry {
     pub(super) result: Result<ApplyResult, ConsensusError>,
     pub(super) pending_ops: Vec<PendingOps>,
@@ -39,12 +42,14 @@ pub(super) struct CompletedEntry {
     predicted: ApplyResult,
 }
 
-/// The entries in flight, and the ledger as it will be after them.
+/// The log entries that the leader has proposed but that are not committed yet, and a speculative copy of the ledger
+/// with those entries applied.
 #[derive(Default)]
 pub(super) struct Pipeline {
     speculative: Option<SpeculativeState>,
     in_flight: FuturesOrdered<BoxFuture<'static, CompletedEntry>>,
-    /// The earliest time for the next entry.
+    /// The earliest time at which the next log entry may be proposed. This spreads the entries evenly over a round
+    /// trip.
     next_at: Option<Instant>,
 }
 
@@ -54,17 +59,19 @@ struct SpeculativeState {
 }
 
 impl Pipeline {
-    /// Returns the ledger after all entries in flight; `None` while the pipeline is not in use.
+    /// Returns the predicted ledger state after all uncommitted entries are applied, or `None` while pipelining is off.
     pub(super) fn state(&self) -> Option<&State> {
         self.speculative.as_ref().map(|speculative| &speculative.state)
     }
 
-    /// Returns whether entries are in flight whose predictions failed. They must complete before anything is planned.
+    /// Returns whether the speculative ledger was discarded after a wrong prediction while entries are still in flight.
+    /// Those entries must complete before the leader plans another one.
     pub(super) fn is_broken(&self) -> bool {
         self.speculative.is_none() && !self.in_flight.is_empty()
     }
 
-    /// Copies this node's ledger unless the pipeline is already in use.
+    /// Turns pipelining on by making a speculative copy of this node's ledger. Does nothing if a copy already exists or
+    /// entries are still in flight.
     pub(super) fn start(&mut self, group: &Group<Replica>) {
         if self.speculative.is_none() && self.in_flight.is_empty() {
             // Read the index first. If an entry is applied in between, the first prediction then fails instead of being
@@ -75,7 +82,8 @@ impl Pipeline {
         }
     }
 
-    /// Drops the copy. The replies of any entries still in flight are dropped with it.
+    /// Turns pipelining off by discarding the speculative copy of the ledger. Replies for entries that are still in
+    /// flight will be dropped instead of sent.
     pub(super) fn stop(&mut self) {
         self.speculative = None;
         self.next_at = None;
@@ -87,7 +95,8 @@ impl Pipeline {
         has_capacity.then(|| self.next_at.filter(|_| !self.in_flight.is_empty()).unwrap_or_else(Instant::now))
     }
 
-    /// Proposes an entry, encoded as `payload`. `finish` turns its predicted outcomes into the replies to hold back.
+    /// Proposes `entry`, whose encoding is `payload`, without waiting for its commit. `finish` builds the replies to
+    /// nodes from the predicted outcomes, and those replies are withheld until the commit confirms the prediction.
     pub(super) fn propose(
         &mut self,
         group: &Group<Replica>,
@@ -113,7 +122,9 @@ impl Pipeline {
         self.in_flight.push_back(proposal.boxed());
     }
 
-    /// Drives the proposals and returns the oldest when it completes; `None` if there are none. Cancel safe.
+    /// Waits for the oldest in-flight entry to complete and returns it, or returns `None` if no entry is in flight.
+    /// Drops the entry's replies if its result, or an earlier one, differed from the prediction. This method is cancel
+    /// safe.
     pub(super) async fn next(&mut self) -> Option<CompletedEntry> {
         let mut completed = self.in_flight.next().await?;
         if completed.result.as_ref() != Ok(&completed.predicted) {

@@ -24,18 +24,18 @@ use tower::Service;
 use super::PeerCredentials;
 use super::tls::{self, Tls};
 
-/// The interval and the timeout of PINGs on an idle connection. A PING takes one round trip, which is a fraction of
-/// this value at any supported distance.
+/// The interval between HTTP/2 keepalive PINGs on an idle peer connection, and the timeout for their acknowledgment. A
+/// PING takes one round trip, which is far shorter at any supported network latency.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The maximum time that a client can take to send its first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The listener's pause after a local error, such as too many open files. No network is involved.
+/// The delay before the peer listener accepts connections again after a local error, such as too many open files.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// The error message from tonic for a request without a body. It means that the client stopped waiting, which happens
-/// on busy machines.
+/// The error message that tonic returns for a request without a body. Such a request is not logged as invalid, because
+/// it only means that the client timed out, which happens on busy machines.
 const MISSING_BODY_MESSAGE: &str = "Missing request message.";
 
 /// The certificate chain that a client presented, starting with its own certificate. It is `None` for plaintext
@@ -125,7 +125,8 @@ impl Caller {
         }
     }
 
-    /// Routes one request. Malformed requests are rejected before they reach a handler, and are logged here.
+    /// Passes one request to the gRPC router. Logs the request if the router rejects it as malformed, because no
+    /// handler sees such a request.
     async fn call(
         self,
         mut request: http::Request<Incoming>,

@@ -21,10 +21,11 @@ use super::dialer::{Dialer, Lane};
 use super::{CHUNK_BYTES, MESSAGE_BYTES_MAX, wire};
 use crate::types::{Node, NodeId, Snapshot, TypeConfig, Vote};
 
-/// The pause before an unreachable member is retried. It starts after the failure, so distance cannot affect it.
+/// The delay before a Raft RPC is retried after the member was unreachable.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The minimum time for a member to process a request. The measured network time is added to it.
+/// The minimum timeout for a Raft RPC, excluding network time. An allowance based on the measured round-trip time is
+/// added for each request.
 const RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The timeout for a snapshot transfer.
@@ -68,7 +69,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// A client to one member. openraft creates new clients for every election, so the connections belong to [`Dialer`].
+/// The Raft RPC client for one member. openraft creates new clients after every election, so the connections are kept
+/// in [`Dialer`], where they outlive the client.
 #[derive(Debug)]
 pub(crate) struct Client {
     target: NodeId,
@@ -79,7 +81,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Returns a client on a persistent connection, or on a new connection if there is no `lane`.
+    /// Returns a gRPC client for the target member. The client uses the persistent connection for `lane`, or a new
+    /// connection if `lane` is `None`.
     fn raft(&mut self, lane: Option<Lane>) -> Result<RaftClient<Channel>, Status> {
         if let Some(addr) = self.dialer.changed_address(self.target, &self.addr) {
             self.addr = addr;

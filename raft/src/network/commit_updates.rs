@@ -13,14 +13,16 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::types::{Entry, TypeConfig};
 
-/// The maximum time that a commit update waits for the next entries. This is a local batching delay, which adds the
-/// same lag to a member's ledger at any distance.
+/// The maximum time for which a commit update (an append request without entries) is delayed, in case a request with
+/// entries makes it redundant. This adds the same lag to a follower's state at any network latency.
 const COALESCE_DELAY: Duration = Duration::from_millis(20);
 
-/// The size from which entries take longer to apply than their commit update takes to arrive.
+/// The total entry size, in bytes, at or above which the next commit index update is sent without delay. Followers take
+/// longer to apply such entries than the update takes to arrive, so they should start early.
 const LARGE_BYTES: usize = 16 * 1024;
 
-/// Forwards append requests, dropping each commit update that a later request supersedes in time.
+/// Forwards a stream of append requests, but drops each request that only updates the commit index if another request
+/// follows within `COALESCE_DELAY`. The later request carries the commit index too.
 pub(super) fn coalesce_commit_updates(
     messages: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {

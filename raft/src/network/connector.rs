@@ -21,7 +21,8 @@ use crate::types::NodeId;
 /// after a partition ends.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The round-trip time that is assumed for a member without a current measurement, which needs a connection first.
+/// The round-trip time to assume when computing the connect timeout for a member that has no recent measurement. A
+/// default is needed because measuring requires a connection.
 const UNMEASURED_ROUND_TRIP: Duration = Duration::from_millis(250);
 
 /// A TCP stream, with or without TLS.
@@ -38,7 +39,8 @@ type ConnectFuture = BoxFuture<'static, Result<Connection, ConnectError>>;
 pub(super) struct Connector {
     pub(super) tls: Option<Tls>,
     pub(super) round_trips: RoundTrips,
-    /// The current reason, for each member, why the member rejects this node or certificate verification fails.
+    /// For each member whose connections currently fail, the reason: the member rejects this node, or certificate
+    /// verification fails.
     rejections: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
@@ -47,7 +49,7 @@ impl Connector {
         Self { tls, round_trips: RoundTrips::default(), rejections: Arc::default() }
     }
 
-    /// Returns the connector service for a channel.
+    /// Returns the `tower` service that a tonic channel uses to open connections to the member `to`.
     ///
     /// Each attempt runs in a separate task, because a channel stops polling when the request that started the attempt
     /// times out, and the next request needs the connection.
@@ -94,12 +96,14 @@ impl Connector {
         }
     }
 
-    /// Returns the reason why a member rejects this node or certificate verification fails.
+    /// Returns why connections to `node` currently fail, if `node` rejects this node or certificate verification fails.
+    /// Returns `None` otherwise.
     pub(super) fn rejection(&self, node: NodeId) -> Option<String> {
         self.rejections.lock().get(&node).cloned()
     }
 
-    /// Records a rejection, and logs it when it starts or its reason changes.
+    /// Stores the reason why connections to `node` are rejected, or clears it if `reason` is `None`. Logs a warning
+    /// when the reason is new or has changed.
     pub(super) fn record_rejection(&self, node: NodeId, reason: Option<&str>) {
         let mut rejections = self.rejections.lock();
         let before = match reason {

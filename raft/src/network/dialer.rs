@@ -31,9 +31,9 @@ pub(crate) enum Lane {
     Control,
     /// Log entries.
     Log,
-    /// Contacts, proposals and read indexes.
+    /// Messages from a node to the leader: usage reports and capacity requests, proposals, and read index requests.
     Ledger,
-    /// Settings and documents that members exchange.
+    /// The settings exchange, which synchronizes shared settings and carries other named calls between members.
     Exchange,
 }
 
@@ -44,14 +44,15 @@ impl Lane {
 /// Persistent channels by member, address and purpose.
 type Channels = BTreeMap<(NodeId, String, Lane), Channel>;
 
-/// The provider of channels to members. Clones share their state.
+/// Opens and caches gRPC channels to the other cluster members. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     pub(crate) credentials: PeerCredentials,
     pub(super) pre_votes: PreVotes,
     connector: Connector,
     address_overrides: Arc<BTreeMap<NodeId, String>>,
-    /// The latest address of each member. openraft keeps using its existing clients when a member's address changes.
+    /// The latest address of each member. Clients look up the address here, because openraft keeps using its existing
+    /// clients when a member's address changes.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
     channels: Arc<Mutex<Channels>>,
 }
@@ -128,14 +129,15 @@ impl Dialer {
         self.tls()?.expiries().iter().map(|expiry| expiry.expires_at).min()
     }
 
-    /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
-    /// certificate error.
+    /// Returns why connections from this node to the member `node` are rejected, e.g. a certificate error or an
+    /// incompatible protocol version. Returns `None` if no rejection is known.
     pub(crate) fn rejection(&self, node: NodeId) -> Option<String> {
         self.connector.rejection(node)
     }
 
-    /// Returns a member's successful response, if any. Records a rejection, e.g. for a different protocol version, and
-    /// clears it after a success.
+    /// Converts the result of an RPC to `node` into an `Option`, and tracks whether `node` rejects this node. A
+    /// `FailedPrecondition` error (e.g. a different protocol version) is recorded as a rejection, and a success clears
+    /// it.
     pub(crate) fn handle_response<T>(&self, node: NodeId, response: Result<T, Status>) -> Option<T> {
         match response {
             Ok(response) => {

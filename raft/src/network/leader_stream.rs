@@ -25,19 +25,21 @@ use crate::group::Leadership;
 use crate::leader::{OnReply, ProposeError};
 use crate::types::NodeId;
 
-/// The maximum number of messages queued for a slow connection. Further messages are dropped.
+/// The maximum number of outgoing messages that are queued on one stream between a node and the leader. If the
+/// connection is too slow, further messages are dropped.
 const WAITING_MAX: usize = 256;
 
-/// The pause before a broken stream is reopened. It starts after the failure, so distance cannot affect it.
+/// The delay before a node reopens its stream to the leader after the stream has failed.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
-/// The maximum time that the leader may take to accept the stream. The measured network time is added to it.
+/// The timeout for opening the stream to the leader, excluding network time. An allowance based on the measured
+/// round-trip time is added for each attempt.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a proposal that is forwarded to the leader.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The leader's reply channel to each node.
+/// The channels on which the leader sends replies to connected nodes, keyed by node ID. Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routes(Arc<Mutex<BTreeMap<NodeId, mpsc::Sender<peer::Reply>>>>);
 
@@ -63,7 +65,7 @@ pub(crate) type FindMember = Arc<dyn Fn(NodeId) -> Option<String> + Send + Sync>
 /// This node's connection to the current leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderConnection {
-    /// The sender for outgoing contacts. It is set while a connection is open or being opened.
+    /// The sender for this node's messages to the leader. It is `Some` while a connection is open or being opened.
     outgoing: Arc<Mutex<Option<mpsc::Sender<peer::Contact>>>>,
     /// A channel that is notified of each new connection, and when this node becomes the leader.
     reconnects: watch::Sender<()>,
@@ -83,13 +85,13 @@ impl LeaderConnection {
         connection
     }
 
-    /// Returns a receiver that is notified whenever the route to the leader changes. Earlier messages might have been
-    /// lost.
+    /// Returns a receiver that is notified when a new connection to the leader is established or this node becomes the
+    /// leader. Messages that were sent before a notification may have been lost.
     pub(crate) fn watch_reconnects(&self) -> watch::Receiver<()> {
         self.reconnects.subscribe()
     }
 
-    /// Sends a contact to the leader. The contact is dropped if there is no connection.
+    /// Queues a message for the leader. The message is dropped if there is no connection or the queue is full.
     pub(crate) fn send(&self, contact: &NodeMessage) {
         if let Some(outgoing) = &*self.outgoing.lock() {
             let _ = outgoing.try_send(contact.into());
@@ -127,7 +129,8 @@ impl LeaderConnection {
         }
     }
 
-    /// Streams contacts to the leader and receives its replies until the connection breaks.
+    /// Opens a stream to the leader, sends this node's queued messages on it, and passes each reply to `on_reply`.
+    /// Returns only when the stream fails.
     async fn run_stream(
         &self,
         dialer: &Dialer,
@@ -152,7 +155,8 @@ impl LeaderConnection {
     }
 }
 
-/// Forwards operations to the leader to be proposed, and returns their log index and outcomes.
+/// Forwards `ops` to the leader, which proposes them. Returns the index of the committed log entry and the outcome of
+/// each operation.
 pub(crate) async fn propose(
     dialer: &Dialer,
     leader: NodeId,

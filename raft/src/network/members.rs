@@ -22,7 +22,8 @@ use crate::types::{Node, NodeId, TypeConfig};
 /// The timeout for one step of a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Requests that a node adopt the cluster ID. Returns the node's store UUID and the feature level of its build.
+/// Asks a joining node to save `cluster` as its cluster ID. Returns the UUID of that node's Raft store and the highest
+/// feature level that its build supports.
 pub(crate) async fn adopt(
     dialer: &Dialer,
     node: NodeId,
@@ -38,14 +39,16 @@ pub(crate) async fn adopt(
     Ok((store_uuid, response.level.max(1)))
 }
 
-/// Sends a small request on a persistent channel. It is a status request because every release serves that.
+/// Pings `node` on the persistent channel for `lane`. The ping is a status request, because every gateway release
+/// supports that RPC.
 pub(crate) async fn ping(dialer: &Dialer, node: NodeId, addr: &str, lane: Lane) -> Result<(), Status> {
     let mut client = MembersClient::new(dialer.persistent(node, addr, lane)?);
     let request = dialer.credentials.sign(Request::new(peer::StatusRequest { thorough: false }), node, None);
     client.status(request).await.map(drop)
 }
 
-/// Requests a member's status on a new connection, so that a certificate that is no longer accepted is noticed.
+/// Requests a member's status. Opens a new connection each time, so that the TLS handshake detects a certificate that
+/// is no longer accepted. If `thorough` is true, the member first verifies its entire state.
 pub(crate) async fn status(
     dialer: &Dialer,
     node: NodeId,
@@ -333,8 +336,8 @@ impl peer::members_server::Members for PeerService {
     }
 }
 
-/// Requests that all initial members adopt the cluster ID, and returns their addresses and store UUIDs if all of them
-/// did.
+/// Asks all initial members to save `cluster` as their cluster ID. If all of them succeed, returns each member's
+/// address and store UUID by node ID.
 ///
 /// An unreachable member does not stop the remaining requests, because another member might know of a cluster that this
 /// node used to belong to.

@@ -22,16 +22,18 @@ const FROM_STORE_HEADER: &str = "tokligence-from-store";
 const TO_HEADER: &str = "tokligence-to";
 const TO_STORE_HEADER: &str = "tokligence-to-store";
 const VERSION_HEADER: &str = "tokligence-version";
-/// The header that lists the clusters that the sender's cluster has replaced.
+/// The gRPC metadata header that lists the earlier clusters that the sender's cluster replaced through a restore or a
+/// disaster recovery.
 const REPLACED_HEADER: &str = "tokligence-replaced";
-/// The header on a rejection that indicates that the sender's cluster has been replaced.
+/// The gRPC metadata header on an error response that notifies the caller that its cluster was replaced by a restore or
+/// a disaster recovery. The caller must then stop.
 const SUPERSEDED_HEADER: &str = "tokligence-is-over";
 
 /// The version of the peer protocol.
 const WIRE_VERSION: &str = "1";
 
-/// The maximum number of rejection reasons that are logged. Logged reasons are remembered, so that each is logged only
-/// once.
+/// The maximum number of distinct reasons for rejected peer requests that are logged. Each reason is remembered so that
+/// it is logged only once, and this limit bounds that set.
 const LOGGED_MAX: usize = 64;
 
 /// The identity that this node presents to peers, and against which it checks their requests.
@@ -39,7 +41,8 @@ const LOGGED_MAX: usize = 64;
 pub(crate) struct PeerCredentials {
     node: NodeId,
     store: [u8; 16],
-    /// A random ID that distinguishes this process from other processes with the same data.
+    /// A random ID for this process, used to detect a second process that was started from a copy of the same data
+    /// directory.
     process: [u8; 16],
     cluster: ClusterId,
     fault: Fault,
@@ -62,17 +65,19 @@ impl PeerCredentials {
         Self { node, store, process, cluster, fault, tls, logged, is_bootstrapping, replaced }
     }
 
-    /// Sets the list of clusters that this node's cluster has replaced.
+    /// Sets the list of earlier clusters that this node's cluster replaced through a restore or a disaster recovery.
+    /// Requests from their nodes are rejected.
     pub(crate) fn with_replaced_clusters(self, replaced: ReplacedClusters) -> Self {
         Self { replaced, ..self }
     }
 
-    /// Returns the clusters that this node's cluster has replaced.
+    /// Returns the earlier clusters that this node's cluster replaced through a restore or a disaster recovery.
     pub(crate) fn replaced_clusters(&self) -> &ReplacedClusters {
         &self.replaced
     }
 
-    /// Adds the list of replaced clusters to a request for a joining node.
+    /// Adds a header to `request` that lists the earlier clusters that this cluster replaced, so that a joining node
+    /// also rejects their members.
     pub(crate) fn add_replaced_header<T>(&self, mut request: Request<T>) -> Request<T> {
         if let Ok(text) = self.replaced.text().parse() {
             request.metadata_mut().insert(REPLACED_HEADER, text);
@@ -80,12 +85,14 @@ impl PeerCredentials {
         request
     }
 
-    /// Returns the list of replaced clusters from a request that adds this node to a cluster.
+    /// Parses the header that lists the earlier clusters that the sender's cluster replaced. Returns an empty list if
+    /// `request` has no such header.
     pub(crate) fn parse_replaced_header<T>(request: &Request<T>) -> ReplacedClusters {
         field(request.metadata(), REPLACED_HEADER).map_or_else(|_| ReplacedClusters::default(), ReplacedClusters::parse)
     }
 
-    /// Makes this node leave the cluster if a rejection indicates that its cluster has been replaced.
+    /// Checks a peer's error response, and makes this node stop if the response reports that this node's cluster was
+    /// replaced by a restore or a disaster recovery.
     pub(crate) fn handle_rejection(&self, rejection: &Status) {
         if rejection.metadata().contains_key(SUPERSEDED_HEADER) {
             self.fault.raise(rejection.message());
@@ -174,7 +181,8 @@ impl PeerCredentials {
         self.logged.lock().iter().cloned().collect()
     }
 
-    /// Returns a rejection message if the sender's cluster has been replaced.
+    /// Returns an error message if the request metadata shows that the sender belongs to an earlier cluster that this
+    /// cluster replaced. Returns `None` otherwise.
     fn superseded_reason(&self, fields: &MetadataMap) -> Option<String> {
         let theirs = field(fields, CLUSTER_HEADER).ok()?;
         let cluster = hex::decode(theirs).ok()?.try_into().ok()?;

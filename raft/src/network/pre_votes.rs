@@ -17,7 +17,8 @@ use crate::types::TypeConfig;
 /// A pre-vote request, and when it was sent.
 type SentRequest = (Instant, VoteRequest<TypeConfig>);
 
-/// This node's latest pre-vote request. Clones share it.
+/// The last Raft pre-vote request that this node sent, kept to break ties when two nodes send pre-votes at the same
+/// time. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PreVotes(Arc<Mutex<Option<SentRequest>>>);
 
@@ -27,7 +28,8 @@ impl PreVotes {
         *self.0.lock() = Some((Instant::now(), request.clone()));
     }
 
-    /// Returns whether this node's own request is still in flight and takes precedence over a member's request.
+    /// Returns whether this node should deny the pre-vote request `theirs` to avoid a split vote. This is the case if
+    /// this node has just sent its own request with the same term and last log entry, and has the lower node ID.
     pub(super) fn wins_tie(&self, theirs: &VoteRequest<TypeConfig>, round_trip: Duration) -> bool {
         let latest = self.0.lock();
         latest.as_ref().is_some_and(|(sent_at, ours)| {

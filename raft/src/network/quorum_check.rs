@@ -12,8 +12,9 @@ use super::members;
 use super::server::PeerService;
 use crate::types::NodeId;
 
-/// The maximum time that a voter may take to accept a new connection and respond, even when it is busy. The measured
-/// network time is added to it.
+/// The timeout for checking that a voter is reachable before a membership change, excluding network time. It allows
+/// even a busy voter to accept a new connection and respond. An allowance based on the measured round-trip time is
+/// added.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A change to the set of voters.
@@ -26,7 +27,8 @@ pub(super) enum VoterChange {
 }
 
 impl PeerService {
-    /// Returns the reason to reject a change of voters, or `None` if the change can start.
+    /// Checks that the voters that will remain after `change` are reachable, so that the change cannot cost the cluster
+    /// its majority. Returns the reason to reject the change, or `None` if it can start.
     pub(super) async fn check_quorum(&self, change: VoterChange) -> Option<String> {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         let changed = match change {
@@ -49,7 +51,8 @@ impl PeerService {
     }
 }
 
-/// Returns the reason to reject a change, given whether each voter and the affected node responded.
+/// Returns the reason to reject a change of voters, or `None` if the change is safe. `responses` has a `(node ID,
+/// responded)` pair for each current voter and for the node that is being added or removed.
 fn rejection_reason(change: VoterChange, responses: &[(NodeId, bool)]) -> Option<String> {
     let remain = responses.iter().filter(|(id, _)| change != VoterChange::Remove(*id));
     let unresponsive: Vec<String> =

@@ -9,25 +9,28 @@ use tokio::time::Instant;
 
 use crate::types::NodeId;
 
-/// The number of samples per member. The estimate is their minimum, because load on either machine can only add time.
+/// The number of recent round-trip time samples that are kept per member. The estimate is their minimum, because load
+/// on either machine can only add time.
 const SAMPLES: usize = 4;
 
-/// The time after a member's last response to a probe for which its measurement stays current. Probes are sent twice
-/// per second.
+/// The time after which a member's round-trip measurement counts as stale if no newer sample has arrived. A reachable
+/// member is sampled twice per second.
 const SAMPLE_TTL: Duration = Duration::from_secs(5);
 
-/// A request on a new connection takes three round trips: TCP, TLS and the request. The fourth is a margin for jitter.
+/// The number of measured round trips that are added to a request's timeout. A request on a new connection takes three
+/// (TCP, TLS and the request itself), and the fourth is a margin for jitter.
 const ROUND_TRIPS_PER_REQUEST: u32 = 4;
 
-/// Round-trip times by member. Clones share them.
+/// Recent measurements of the network round-trip time to each member. Clones share the measurements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundTrips(Arc<Mutex<BTreeMap<NodeId, Samples>>>);
 
-/// The latest samples and the time of each, oldest first.
+/// The latest round-trip measurements for one member, oldest first, as `(time of measurement, round-trip time)`.
 type Samples = VecDeque<(Instant, Duration)>;
 
 impl RoundTrips {
-    /// Records the duration of one request on an open connection.
+    /// Records a round-trip time sample for `node`. The sample must be the duration of a request on a connection that
+    /// was already open.
     pub(crate) fn record(&self, node: NodeId, sample: Duration) {
         let mut members = self.0.lock();
         let samples = members.entry(node).or_default();
@@ -37,12 +40,13 @@ impl RoundTrips {
         samples.push_back((Instant::now(), sample));
     }
 
-    /// Returns the latest estimate, however old it is.
+    /// Returns the estimated round-trip time to `node`, even if the measurements are stale. Returns `None` if `node`
+    /// has never been measured.
     pub(crate) fn latest(&self, node: NodeId) -> Option<Duration> {
         self.0.lock().get(&node)?.iter().map(|&(_, sample)| sample).min()
     }
 
-    /// Returns the estimate if the member has responded recently.
+    /// Returns the estimated round-trip time to `node`, or `None` if there is no sample from the last `SAMPLE_TTL`.
     pub(crate) fn current(&self, node: NodeId) -> Option<Duration> {
         let &(measured_at, _) = self.0.lock().get(&node)?.back()?;
         self.latest(node).filter(|_| measured_at.elapsed() < SAMPLE_TTL)

@@ -67,7 +67,8 @@ pub struct SettingsMessage {
 }
 
 impl SettingsMessage {
-    /// Builds the request of a call. The name is sent as a known setting, and a non-empty body as an update.
+    /// Builds a message that invokes the remote call `name` on another node, with `body` as its argument. Remote calls
+    /// reuse the settings message format: the name goes into `known`, and a non-empty body into `updates`.
     #[must_use]
     pub fn request(name: &str, body: Vec<u8>) -> Self {
         let version = Version::default();
@@ -77,26 +78,29 @@ impl SettingsMessage {
         }
     }
 
-    /// Builds the response to a call. Even an empty body is sent, because it confirms that the call was handled.
+    /// Builds the response to the remote call `name`, with `body` as its result. Even an empty body is included,
+    /// because its presence tells the caller that the call was handled.
     #[must_use]
     pub fn response(name: &str, body: Vec<u8>) -> Self {
         Self { updates: vec![Setting { name: name.to_owned(), version: Version::default(), body }], known: Vec::new() }
     }
 
-    /// Returns the name of the call, assuming that this message is a request.
+    /// Returns the name of the remote call that this message invokes, assuming that it was built with
+    /// [`Self::request`].
     #[must_use]
     pub fn request_name(&self) -> Option<&str> {
         self.known.first().map(|known| known.name.as_str())
     }
 
-    /// Returns the body of the call `name`. A response has none if the node's release does not support the call.
+    /// Returns the body of the request or response for the remote call `name`, or `None` if the message has no such
+    /// body. A response has no body if the responding node's release does not support the call.
     #[must_use]
     pub fn into_body(self, name: &str) -> Option<Vec<u8>> {
         self.updates.into_iter().find(|given| given.name == name).map(|given| given.body)
     }
 }
 
-/// The error for a message that this node could not handle. The sender receives the text.
+/// An error from handling a peer's `SettingsMessage`. The error text is returned to that peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MergeError(pub String);
@@ -107,7 +111,7 @@ pub enum ExchangeError {
     /// The message was not sent, because the node is not in the cluster.
     #[error("the node is not a cluster member")]
     NotMember,
-    /// The node's release has no settings exchange.
+    /// The node runs an older release that does not support the settings exchange.
     #[error("the node runs an older release that does not support this request")]
     Unsupported,
     /// The node did not respond in time.
@@ -130,8 +134,8 @@ pub trait Settings: Send + Sync + fmt::Debug {
 }
 
 impl Participant {
-    /// Sends this node's settings to a member, and returns the member's settings. The call waits for `timeout` plus the
-    /// measured network time.
+    /// Sends a settings message to the member `node` and returns that member's response. The call times out after
+    /// `timeout` plus an allowance for the measured round-trip time.
     ///
     /// # Errors
     /// Returns an error if the request fails or times out. In that case, it is unknown whether the member stored the

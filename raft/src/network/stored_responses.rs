@@ -13,10 +13,10 @@ use super::MESSAGE_BYTES_MAX;
 use super::dialer::Dialer;
 use crate::types::NodeId;
 
-/// A source of stored responses that other nodes can fetch.
+/// A node's store of responses to idempotent client requests, from which other nodes can fetch a response to replay it.
 pub trait ResponseSource: Send + Sync + fmt::Debug {
-    /// Returns the response with this name once it is complete. Returns `None` if the response does not exist and never
-    /// will.
+    /// Returns the stored response with the key `name`, waiting if the response is still being generated. Returns
+    /// `None` if the response does not exist and never will.
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>>;
 }
 

@@ -108,7 +108,8 @@ impl Tls {
         self.current().pem == *pem
     }
 
-    /// Switches to the given certificates for new connections, provided that other nodes would accept them.
+    /// Switches new connections to the certificates in `pem`. Returns an error and keeps the current certificates if
+    /// other nodes would reject the new ones.
     pub(crate) fn reload(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
         let held = MatchingFiles::from_pem(&self.files, pem)?;
         held.check(&self.files, node)?;
@@ -268,8 +269,8 @@ pub fn certificate_node_id(cert: &Path) -> Option<NodeId> {
     presented.iter().filter_map(digits).find_map(|digits: String| digits.parse().ok())
 }
 
-/// Describes a rustls error about a certificate or a peer. The same cause always produces the same message, regardless
-/// of the current time.
+/// Returns an operator-facing message for a rustls error, using `certificate` as the description of the certificate.
+/// The message omits the current time, so that repeated errors can be deduplicated.
 fn describe_error(certificate: &str, error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {

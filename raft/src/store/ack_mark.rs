@@ -17,17 +17,20 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const FILE_NAME: &str = "acknowledged";
-/// The size of the mark file, which contains the entry count, the term, and the CRC-32 of both.
+/// The size in bytes of the `acknowledged` file, which contains the acknowledged entry count, the vote's term, and the
+/// CRC-32 of both.
 const BYTES: usize = 20;
 
-/// The progress of a log: the index of the last entry plus one, and the term of the vote.
+/// How far a Raft log store has advanced. `entries` is the index of the last entry plus one, and `term` is the term of
+/// the saved vote.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) entries: u64,
     pub(super) term: u64,
 }
 
-/// The record of what a store has acknowledged.
+/// A high-water mark of the log entries and the vote that the store has acknowledged, kept in a separate file. At
+/// startup it reveals whether sled has discarded acknowledged writes because of corruption.
 #[derive(Debug)]
 pub(crate) struct AckMark {
     file: File,
@@ -36,16 +39,17 @@ pub(crate) struct AckMark {
 
 #[derive(Debug)]
 struct State {
-    /// The current progress of the log, whether durable or not.
+    /// The log's current length and vote term, including writes that are not durable yet.
     log: Progress,
     written: Progress,
-    /// The upper limit for the mark during a truncation. It prevents a sync of the old entries from raising the mark
-    /// again.
+    /// A cap on the entry count that is written to the `acknowledged` file while the log is being truncated, or
+    /// `u64::MAX` otherwise. It prevents a concurrent sync from recording the truncated entries as acknowledged again.
     entries_max: u64,
 }
 
 impl AckMark {
-    /// Opens or creates the mark for a log with the given progress. An unreadable mark is treated as empty.
+    /// Opens or creates the `acknowledged` file in `dir`. `log` is the log's current length and vote term. An
+    /// unreadable file is treated as if nothing had been acknowledged.
     pub(super) fn open(dir: &Path, log: Progress) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join(FILE_NAME))?;
         let mut bytes = [0; BYTES];
@@ -66,18 +70,20 @@ impl AckMark {
         })
     }
 
-    /// Returns the current progress of the log.
+    /// Returns the log's current length and vote term, including writes that are not durable yet.
     pub(super) fn log(&self) -> Progress {
         self.state().log
     }
 
-    /// Records that the log has grown or has a newer vote. The writer calls this right after the write.
+    /// Updates the in-memory log length and vote term, without lowering either. Call this right after writing entries
+    /// or a vote to sled.
     pub(super) fn record_progress(&self, log: Progress) {
         let mut state = self.state();
         state.log = Progress { entries: state.log.entries.max(log.entries), term: state.log.term.max(log.term) };
     }
 
-    /// Raises the mark to the progress that is now durable.
+    /// Writes the log length and vote term in `durable` to the `acknowledged` file. Call this after a sync has made
+    /// those writes durable.
     pub(super) fn raise(&self, durable: Progress) {
         let mut state = self.state();
         let reached = Progress { entries: durable.entries.min(state.entries_max), ..durable };
@@ -87,7 +93,8 @@ impl AckMark {
         }
     }
 
-    /// Durably lowers the mark before the log is truncated to `entries` entries.
+    /// Reduces the entry count in the `acknowledged` file to at most `entries` and syncs the file. Call this before
+    /// truncating the log, so that the shorter log is not mistaken for corruption.
     pub(super) fn lower(&self, entries: u64) -> io::Result<()> {
         let mut state = self.state();
         state.entries_max = entries;
@@ -98,7 +105,7 @@ impl AckMark {
         self.file.sync_data()
     }
 
-    /// Allows the mark to rise again once the truncation is durable.
+    /// Removes the cap that `lower` put on the acknowledged entry count. Call this once the log truncation is durable.
     pub(super) fn finish_lowering(&self) {
         self.state().entries_max = u64::MAX;
     }

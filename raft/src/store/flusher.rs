@@ -21,10 +21,12 @@ use crate::group::LatencyHook;
 use crate::types::TypeConfig;
 use base::clock;
 
-/// The number of entries deleted per batch while no write is waiting. `DELETE_BUSY` applies otherwise.
+/// The number of purged log entries that are deleted per batch while no write is waiting for a sync. The smaller
+/// `DELETE_BUSY` applies when writes are waiting.
 const DELETE_IDLE: usize = 256;
 const DELETE_BUSY: usize = 32;
-/// The number of syncs between two checks of `blobs/`.
+/// The number of syncs between two checks that sled's `blobs/` directory is empty. Files in that directory are never
+/// synced, so they could be lost in a power failure.
 const SYNCS_PER_BLOB_CHECK: u64 = 4096;
 
 /// The recipient of the notification that a write is durable.
@@ -71,7 +73,7 @@ struct PendingWrite {
 }
 
 impl Flusher {
-    /// Starts the thread.
+    /// Starts the thread that syncs the Raft log to disk and deletes purged entries.
     pub(crate) fn spawn(
         (db, file, mark): (sled::Db, File, Arc<AckMark>),
         fault: Fault,
@@ -161,8 +163,8 @@ impl Worker {
         }
     }
 
-    /// Collects all pending jobs, and returns `false` when the thread should exit. Blocks for a job only if there are
-    /// no entries to delete.
+    /// Moves all queued sync and purge requests into the worker's state. Blocks until a request arrives, unless purged
+    /// entries are still waiting to be deleted. Returns `false` when the thread should exit.
     fn collect(&mut self) -> bool {
         let mut next = if self.purge_below > 0 {
             self.jobs.try_recv()
@@ -180,7 +182,7 @@ impl Worker {
         }
     }
 
-    /// Syncs the store, and returns the log progress that is now durable.
+    /// Flushes sled and syncs its data file. Returns the log length and vote term that are now durable.
     fn make_durable(&self) -> Result<Progress, String> {
         if let Some(reason) = self.fault.reason() {
             return Err(reason);
@@ -202,7 +204,8 @@ impl Worker {
             .map_err(|error| self.fault.raise(format!("syncing {} failed: {error}", self.dir.display())))
     }
 
-    /// Calls `sync_data` on sled's data file, which is the step that rule R3 adds.
+    /// Calls `sync_data` on sled's data file. This is needed because sled's own `flush` does not protect against a
+    /// power loss.
     fn sync_data(&self) -> io::Result<()> {
         #[cfg(any(test, feature = "sabotage"))]
         if crate::injected_bugs::is_sync_skipped() {
@@ -213,8 +216,8 @@ impl Worker {
         self.file.sync_data()
     }
 
-    /// Deletes a batch of entries below the purge watermark. The watermark is already durable, so the entries are no
-    /// longer needed.
+    /// Deletes up to `at_most` log entries with an index below `purge_below`. This is safe because the purge position
+    /// has already been saved durably.
     fn delete_purged(&mut self, at_most: usize) {
         if self.purge_below == 0 || self.fault.reason().is_some() {
             self.purge_below = 0;

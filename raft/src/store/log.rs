@@ -63,8 +63,8 @@ impl RaftLogStorage<TypeConfig> for Store {
     }
 }
 
-/// Converts any range bounds into a half-open range. No entry has the index `u64::MAX`, so the conversion excludes
-/// nothing.
+/// Converts any range of log indexes into a half-open range. An unbounded end becomes `u64::MAX`, which loses no entry
+/// because none has that index.
 fn to_half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

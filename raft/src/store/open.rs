@@ -10,14 +10,16 @@ use super::record::CorruptRecord;
 use crate::disk;
 use base::clock;
 
-/// The segment size, which is fixed for the lifetime of the store. sled fails to open a store with a different size.
+/// The size of a sled segment, in bytes. It must never change, because sled fails to open a store that was created with
+/// a different size.
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The size of sled's cache.
 ///
 /// Only the end of the log is read often, and older entries come from the operating system's page cache. sled measures
 /// its cache by size on disk, and uses several times as much memory.
 const CACHE_BYTES: u64 = 1 << 20;
-/// The time for which a store that this process has just closed may still hold its lock. Local; no network is involved.
+/// The maximum time to retry opening sled while its file lock is held. A store that this process has just closed can
+/// keep the lock briefly.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a store could not be opened.
@@ -54,7 +56,8 @@ impl OpenError {
     }
 }
 
-/// Opens sled, and a separate handle to its data file.
+/// Opens the sled database in `dir`. Also returns a separate handle to sled's data file, which is used to sync the
+/// file.
 pub(super) fn open(dir: &Path) -> Result<(sled::Db, File), OpenError> {
     let at = |path: &Path| {
         let path = path.to_owned();
@@ -134,7 +137,8 @@ fn sync_after_open(dir: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Logs an error if `blobs/` is not empty. Files in that directory are never synced, so it must stay empty (rule R4).
+/// Logs an error if sled's `blobs/` directory is not empty. sled stores very large values there without syncing them,
+/// so they could be lost in a power failure.
 pub(super) fn alarm_on_blobs(dir: &Path) {
     if fs::read_dir(dir.join("blobs")).is_ok_and(|mut entries| entries.next().is_some()) {
         tracing::error!(dir = %dir.display(), "the Raft log store contains blob files, which could be lost in a power failure");

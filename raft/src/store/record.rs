@@ -54,7 +54,8 @@ struct StoredVote {
     committed: bool,
 }
 
-/// The stored form of a membership: sets of voters, then all nodes.
+/// The on-disk form of a Raft membership. `configs` has one set of voter IDs, or two during joint consensus, and
+/// `nodes` maps each member's ID to its address and store UUID.
 #[derive(bincode::Encode, bincode::Decode)]
 pub(crate) struct StoredMembers {
     configs: Vec<BTreeSet<u64>>,
@@ -143,12 +144,14 @@ pub(crate) fn decode_uuid(record: &[u8]) -> Result<[u8; 16], CorruptRecord> {
     body.try_into().map_err(|_| CorruptRecord::new(UUID, "is not 16 bytes long"))
 }
 
-/// Encodes node-local metadata without a record header.
+/// Encodes `value` with bincode, without the record header or checksum. Used for Raft metadata such as votes and
+/// memberships.
 pub(crate) fn encode_meta_body<T: bincode::Encode>(value: &T) -> Vec<u8> {
     bincode::encode_to_vec(value, bincode::config::standard()).expect("encoding into memory has nothing to fail on")
 }
 
-/// Decodes node-local metadata, and rejects trailing bytes.
+/// Decodes a value that `encode_meta_body` wrote, and rejects trailing bytes. `key` only identifies the record in error
+/// messages.
 pub(crate) fn decode_meta_body<T: bincode::Decode<()>>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
     let limits = bincode::config::standard().with_limit::<{ 1 << 20 }>();
     match bincode::decode_from_slice(body, limits) {

@@ -12,13 +12,15 @@ use serde_json::json;
 use store::db::DbTransaction;
 use store::db::sql::sql;
 
-/// The account that receives the marketplace's commission.
+/// The ID of the account that receives the marketplace's commission.
 pub(crate) const MARKETPLACE: &str = "marketplace";
 
-/// The external account from which credits come and to which payouts go.
+/// The ID of the double-entry account that represents money outside the marketplace. Credits are transferred from this
+/// account, and payouts to it.
 const EXTERNAL_ACCOUNT: &str = "outside";
 
-/// Writes the entries of one transaction, which `reason` identifies. The entries must sum to zero.
+/// Inserts the double-entry records of one transaction, which `reason` identifies. Each element of `entries` is
+/// `(account ID, amount in nano-USD)`, and the amounts must sum to zero.
 pub(crate) async fn post_entries(
     tx: &mut DbTransaction,
     reason: &str,
@@ -43,7 +45,8 @@ struct Payment {
     reference: String,
 }
 
-/// Handles `POST /admin/credit`, which records a payment from an account's owner.
+/// Handles `POST /admin/credit`, which records a payment that a user made to the marketplace and adds it to the user's
+/// balance.
 pub(crate) async fn credit(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -52,7 +55,8 @@ pub(crate) async fn credit(
     pay(&market, &headers, &body, 1).await
 }
 
-/// Handles `POST /admin/payout`, which records a payment to an account's owner.
+/// Handles `POST /admin/payout`, which records a payment from the marketplace to a user and subtracts it from the
+/// user's balance.
 pub(crate) async fn payout(
     State(market): State<Market>,
     headers: HeaderMap,

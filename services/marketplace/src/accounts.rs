@@ -17,7 +17,8 @@ use subtle::ConstantTimeEq;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// The time after which an unverified account expires and its email address is released.
+/// The time, in microseconds, after which an account with an unverified email address expires and is deleted together
+/// with that address.
 pub(crate) const UNVERIFIED_TTL_US: u64 = 24 * 3_600_000_000;
 
 #[derive(Deserialize)]
@@ -160,8 +161,8 @@ struct GatewayKey {
     public_key: PublicKey,
 }
 
-/// Handles `PUT /users/me/gateway-key`, which registers the signing key of the account's gateway. Existing passes
-/// remain valid.
+/// Handles `PUT /users/me/gateway-key`, which registers the public key with which the account's gateway signs its
+/// requests. Access passes that were issued for the previous key remain valid.
 pub(crate) async fn set_gateway_key(
     State(market): State<Market>,
     headers: HeaderMap,

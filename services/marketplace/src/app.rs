@@ -23,7 +23,7 @@ pub struct Market {
     pub(crate) config: Arc<Config>,
     pub(crate) signing_key: Arc<SigningKey>,
     pub(crate) signups: Arc<SignupLimiter>,
-    /// The key that signs trial requests, which are sent with `suppliers`.
+    /// The key with which the marketplace signs its own trial requests, which test that suppliers respond correctly.
     pub(crate) trial_key: Arc<SigningKey>,
     pub(crate) suppliers: Arc<SupplierClient>,
     admin_key_hash: [u8; 32],

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// The documented file that `tokligence-marketplace config` prints.
+/// The default configuration file, with a comment for every key. `tokligence-marketplace config` prints it.
 pub const DEFAULT_FILE: &str = include_str!("default.toml");
 
 /// The database that is used if none is configured.
@@ -27,10 +27,11 @@ pub struct Config {
     pub database_url: Secret,
     /// The admin's API key.
     pub admin_key: Secret,
-    /// The seed of the key that signs passes, in hexadecimal.
+    /// The hexadecimal seed of the marketplace's signing key. This key signs passes, which are the tokens that
+    /// authorize a buyer to call a supplier.
     pub signing_key: Secret,
-    /// Whether the marketplace is private. In that case, only the admin creates accounts by default, and endpoints can
-    /// be at any address.
+    /// Whether the marketplace is private, e.g. internal to one company. On a private marketplace, only the admin can
+    /// create accounts by default, and suppliers' endpoints do not have to use HTTPS or be in their verified domain.
     pub private: bool,
     /// The command that sends an email from its standard input, e.g. `sendmail -t`.
     pub mail_command: String,
@@ -38,11 +39,14 @@ pub struct Config {
     pub open_accounts: bool,
     /// The commission that is added to suppliers' prices.
     pub commission_percent: Commission,
-    /// The amount that each pass reserves from the buyer's balance, in USD.
+    /// The amount, in USD, that is reserved from a buyer's balance for each pass. A pass is a signed token that lets
+    /// the buyer spend up to that amount at one supplier.
     pub pass_usd: f64,
-    /// The number of trial requests that each supplier receives per day.
+    /// The average number of trial requests that the marketplace sends to each offer per day, to check that the
+    /// supplier responds correctly. 0 disables trials.
     pub trials_per_day: u64,
-    /// Gateways of the same company, from which the tiers and priorities of API keys can be read.
+    /// The gateways that belong to the marketplace's operator. `GET /users/{id}/keys` queries them for the tier and
+    /// priority of their API keys.
     pub gateways: Vec<Gateway>,
     /// The latest gateway version, which is returned to gateways that send telemetry.
     pub newest_version: String,
@@ -141,7 +145,8 @@ impl Config {
         Ok(if address.is_empty() { DEFAULT_DATABASE.to_owned() } else { address })
     }
 
-    /// Returns the account creation mode that is reported to gateways.
+    /// Returns how accounts are created, as reported to gateways: `open` (anyone, without verification), `by_admin`
+    /// (only the admin) or `by_mail` (anyone, with email verification).
     pub(crate) fn signup_mode(&self) -> &'static str {
         match (self.private, self.open_accounts) {
             (true, true) => "open",
@@ -159,7 +164,7 @@ impl Config {
         }
     }
 
-    /// Returns the amount that each pass reserves, in nanodollars.
+    /// Returns the amount that is reserved from a buyer's balance for each supplier access pass, in nanodollars.
     pub(crate) fn pass_nano_usd(&self) -> u64 {
         (self.pass_usd * 1e9).round() as u64
     }

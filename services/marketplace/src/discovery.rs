@@ -17,14 +17,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::sql::{Row, sql};
 
-/// The maximum number of offers that a buyer receives.
+/// The maximum number of offers in one response to a buyer's discovery request.
 const OFFERS_MAX: usize = 5;
 
-/// The number of cheapest offers from which the best are selected.
+/// The maximum number of offers that discovery loads from the database, cheapest first, before it ranks them.
 const CANDIDATES_MAX: u64 = 1_000;
 
-/// The number of responses from which a buyer's reporting is checked. A buyer that has failed to report more than 1% of
-/// its responses gets no more passes.
+/// The number of responses that a buyer must have received before its usage reporting is enforced. From then on, a
+/// buyer that has left more than 1% of its responses unreported can no longer buy.
 const RESPONSES_MIN: u64 = 100;
 
 #[derive(Deserialize)]

@@ -18,7 +18,7 @@ use store::db::sql::sql;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The maximum number of pages of 100 keys that are read from one gateway.
+/// The maximum number of pages to fetch when listing a gateway's API keys. Each page has 100 keys.
 const PAGES_MAX: usize = 100;
 
 /// A gateway that belongs to the same company as the marketplace.
@@ -33,7 +33,7 @@ pub struct Gateway {
     pub key: Secret,
 }
 
-/// The fields of an API key that are included in the response.
+/// The fields of a gateway's API key that `GET /users/{id}/keys` returns.
 #[derive(Debug, Serialize, Deserialize)]
 struct Metadata {
     name: String,

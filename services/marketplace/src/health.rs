@@ -12,11 +12,12 @@ use serde_json::json;
 use store::db::DbTransaction;
 use store::db::sql::{Row, sql};
 
-/// The age after which reports and trial results are ignored.
+/// The age, in microseconds, after which buyers' health reports and trial results no longer count toward a supplier's
+/// health.
 pub(crate) const REPORT_TTL_US: u64 = 7 * 24 * 3_600_000_000;
 
-/// The minimum number of buyers whose reports are needed. With fewer buyers, trial results are used if there are at
-/// least this many trials.
+/// The minimum number of samples needed to rate a supplier's health. Buyers' reports are used if at least this many
+/// buyers have reported, and otherwise trial results are used if there are at least this many.
 const REPORTERS_MIN: usize = 5;
 
 /// The latency and success rate of one supplier for one model.
@@ -32,8 +33,8 @@ impl Health {
     /// The default values for a supplier with too little data.
     pub(crate) const NEUTRAL: Self = Self { p50_ms: 1_250, p99_ms: 2_500, success: 5_000 };
 
-    /// Returns the mean of the buyers' reports, weighted by the amount that each buyer has paid. Returns `None` if
-    /// there are too few reports.
+    /// Returns the weighted mean of buyers' health reports. Each element of `reports` is `(report, weight)`, where the
+    /// weight is the total amount that the buyer has paid. Returns `None` if there are too few reports.
     fn from_reports(reports: &[(Self, u64)]) -> Option<Self> {
         let all: u128 = reports.iter().map(|(_, weight)| u128::from(*weight)).sum();
         if reports.len() < REPORTERS_MIN || all == 0 {
@@ -51,7 +52,8 @@ impl Health {
         })
     }
 
-    /// Computes the health from trial requests. Each item is the latency of a trial, or `None` if the trial failed.
+    /// Computes a supplier's health from the marketplace's trial requests. Each element of `trials` is a latency in
+    /// milliseconds, or `None` for a failed trial. Returns `None` if there are too few trials.
     fn from_trials(trials: &[Option<u64>]) -> Option<Self> {
         let mut latencies: Vec<u64> = trials.iter().flatten().copied().collect();
         latencies.sort_unstable();
@@ -76,7 +78,8 @@ struct Report {
     success_rate: f64,
     #[serde(default)]
     model: String,
-    /// Unused, because the offer specifies the region. Gateways of the original design still send this field.
+    /// The supplier's region, which is ignored because the offer already specifies it. The field is accepted because
+    /// gateways that follow the original protocol design still send it.
     #[serde(default, rename = "region")]
     _region: String,
     latency_p99_ms: Option<f64>,
@@ -145,7 +148,8 @@ async fn store_report(
     recompute(tx, offer_key, is_postgres).await
 }
 
-/// Recomputes and stores a supplier's health from the recent reports and trials.
+/// Recomputes and stores the health of one offer from recent buyer reports and trial requests. `offer_key` is
+/// `[supplier ID, endpoint, model, region]`.
 pub(crate) async fn recompute(
     tx: &mut DbTransaction,
     offer_key: [&str; 4],

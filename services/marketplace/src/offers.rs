@@ -30,7 +30,8 @@ struct NewService {
     /// The available capacity in tokens per second.
     #[serde(default)]
     capacity: u64,
-    /// The endpoint at which another account offers the same model. Trial responses are compared with this reference.
+    /// The endpoint of another account's offer for the same model, or empty for none. The marketplace sends its trial
+    /// requests to both endpoints and compares the responses.
     #[serde(default)]
     reference: String,
 }
@@ -101,7 +102,8 @@ pub(crate) async fn heartbeat(
     Ok(json_response(StatusCode::OK, &json!({ "services": market.database.run(services).await? })))
 }
 
-/// Handles `DELETE /services/{id}`, which withdraws an offer. Issued passes remain valid until they expire.
+/// Handles `DELETE /services/{id}`, which withdraws an offer. Access passes that buyers already have for the offer
+/// remain valid until they expire.
 pub(crate) async fn withdraw(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -124,7 +126,7 @@ pub(crate) struct Filter {
     #[serde(default)]
     region: String,
     max_price: Option<f64>,
-    /// The last ID on the previous page.
+    /// The pagination cursor, which is the ID of the last offer on the previous page. It is empty for the first page.
     #[serde(default)]
     after: String,
 }

@@ -11,8 +11,8 @@ pub(crate) enum RouteAccess {
     AccountOrAdmin,
 }
 
-/// The description of a route: its method, path, allowed callers, summary and body fields. Each field has the form
-/// `name: type`, and `?` marks an optional field.
+/// The OpenAPI description of a route, as `(method, path, allowed callers, summary, request body fields)`. Each body
+/// field is written as `name: type`, or `name?: type` if it is optional.
 pub(crate) struct Route(
     pub(crate) &'static str,
     pub(crate) &'static str,

@@ -8,15 +8,15 @@ use market_protocol::pass::{LIFETIME_S, LONG_LIFETIME_S, Pass};
 use store::db::DbTransaction;
 use store::db::sql::{Row, sql};
 
-/// The time after a pass expires during which usage can still be reported. The unspent amount is then released to the
-/// buyer.
+/// The time, in microseconds, for which usage can still be reported after a buyer's access pass expires. After that,
+/// the pass's unspent reservation is released to the buyer.
 pub(crate) const REPORT_GRACE_US: u64 = 24 * 3_600_000_000;
 
-/// The time without a heartbeat after which a supplier is no longer offered. Gateways send a heartbeat every 20
-/// seconds.
+/// The time, in microseconds, without a heartbeat after which a supplier's offers are hidden from buyers. Gateways send
+/// a heartbeat every 20 seconds.
 pub(crate) const HEARTBEAT_TIMEOUT_US: u64 = 60_000_000;
 
-/// An offer for which a pass can be issued.
+/// A supplier's active offer for one model, with the details needed to issue an access pass for it to a buyer.
 #[derive(Clone, Debug)]
 pub(crate) struct AvailableOffer {
     pub(crate) service: String,
@@ -27,16 +27,19 @@ pub(crate) struct AvailableOffer {
     pub(crate) region: String,
 }
 
-/// The amount that a pass should reserve, in addition to what has already been spent on it.
+/// The unspent amount that a buyer's access pass should have reserved after it is issued or renewed. Money that was
+/// already spent on the pass does not count.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PassSize {
     pub(crate) nano_usd: u64,
-    /// Whether the pass can reserve the available balance if that is less than `nano_usd`.
+    /// Whether to reserve the buyer's whole available balance, instead of failing, if that balance is less than
+    /// `nano_usd`.
     pub(crate) allows_partial: bool,
 }
 
-/// Issues a pass for an offer, or extends the buyer's existing pass. Returns the pass and its unspent amount, or `None`
-/// if the balance is insufficient.
+/// Issues a pass (a signed authorization to spend reserved funds) for `offer`, or extends and tops up the buyer's
+/// existing pass. Returns the pass and its unspent amount in nano-USD, or `None` if the buyer's balance is
+/// insufficient.
 pub(crate) async fn renew(
     tx: &mut DbTransaction,
     buyer: &Account,
@@ -100,8 +103,8 @@ pub(crate) async fn renew(
     Ok(Some((pass, remaining)))
 }
 
-/// Releases the funds that passes reserve for unresponsive suppliers and withdrawn offers, for one buyer or for all
-/// buyers.
+/// Returns reserved funds to buyers whose access passes are for a withdrawn offer or an unresponsive supplier. Applies
+/// to `buyer` only, or to all buyers if `buyer` is `None`.
 ///
 /// Earlier responses are still paid, as far as the buyer's balance allows.
 pub(crate) async fn release_unavailable(
@@ -123,7 +126,7 @@ pub(crate) async fn release_unavailable(
     Ok(())
 }
 
-/// A pass as it is stored in the database.
+/// The database record of a pass, which authorizes a buyer to spend a reserved amount on one supplier's offer.
 #[derive(Clone, Debug)]
 pub(crate) struct IssuedPass {
     pub(crate) id: String,
@@ -134,7 +137,8 @@ pub(crate) struct IssuedPass {
     pub(crate) price: Price,
     pub(crate) remaining_nano_usd: u64,
     pub(crate) is_open: bool,
-    /// Whether the funds that the pass reserved have been released.
+    /// Whether the pass's reserved funds were returned to the buyer early, because the offer was withdrawn or the
+    /// supplier became unresponsive.
     pub(crate) is_released: bool,
 }
 

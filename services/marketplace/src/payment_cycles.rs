@@ -20,8 +20,8 @@ pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Re
     Ok(json_response(StatusCode::OK, &json!({ "circles": find_cycles(&pairs) })))
 }
 
-/// Returns the groups in which each account has paid every other account, directly or indirectly. These are the
-/// strongly connected components of the payment graph.
+/// Returns the groups of accounts that pay each other in a cycle, given a `(buyer, supplier)` pair for each payment
+/// relationship. Each group is a strongly connected component of the payment graph with at least two accounts.
 fn find_cycles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
     let (mut pays, mut paid_by): (Graph<'_>, Graph<'_>) = (BTreeMap::new(), BTreeMap::new());
     for (buyer, supplier) in pairs {

@@ -7,7 +7,8 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 const PER_MINUTE: u32 = 20;
-/// The maximum number of addresses that are tracked in one minute. Requests from any further addresses are rejected.
+/// The maximum number of client IP addresses that the rate limiter tracks per minute. Once the limit is reached,
+/// requests from new addresses are rejected for the rest of that minute.
 const ADDRESSES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]

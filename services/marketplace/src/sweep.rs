@@ -20,7 +20,8 @@ const SCHEMA_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const BATCH_SIZE: u64 = 500;
 
 impl Market {
-    /// Starts the job that closes expired passes and reports. Several processes may run it.
+    /// Starts the background jobs that set up the database schema and that periodically close expired access passes and
+    /// unsettled usage reports. It is safe to run them in several processes.
     pub fn start_sweeps(&self, jobs: &Jobs) {
         // A database that was down at startup gets its tables as soon as it responds.
         jobs.schedule(
@@ -49,8 +50,9 @@ impl Market {
         Ok(())
     }
 
-    /// Closes the responses that a supplier reported but the buyer did not report within a day. Nothing is paid, and
-    /// each response is recorded against the buyer.
+    /// Closes one batch of responses that the supplier reported before the time `before` but that the buyer never
+    /// reported. The supplier is not paid, and the buyer's count of unreported responses increases. Returns the size of
+    /// the batch.
     async fn close_unsigned(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT r.pass_id, r.request_id, r.prompt_tokens, r.completion_tokens FROM usage_reports r \
                     WHERE r.at_us < $1 AND r.side = 'supplier' \
@@ -81,7 +83,8 @@ impl Market {
         Ok(rows.len())
     }
 
-    /// Closes the passes that expired more than a day ago, and releases their unspent funds.
+    /// Closes one batch of access passes that expired before the time `before`, and returns their unspent funds to the
+    /// buyers. Returns the size of the batch.
     async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, ApiError> {
         let text = "SELECT id FROM passes WHERE closed_us IS NULL AND until_us < $1 ORDER BY id LIMIT $2";
         let rows = self.database.fetch_all(sql(text).bind(before).bind(BATCH_SIZE)).await?;

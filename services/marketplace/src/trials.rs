@@ -18,7 +18,8 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 use store::db::sql::{Row, sql};
 
-/// The account that pays for trial requests. The admin adds credit to it, and no trials are sent while it has no funds.
+/// The ID of the account that pays for the marketplace's trial requests to suppliers. The admin must add credit to it,
+/// because no trials are sent while it has no funds.
 const ACCOUNT: &str = "trials";
 
 const DAY_US: u64 = 24 * 3_600_000_000;
@@ -53,8 +54,8 @@ impl TrialResponse {
     }
 }
 
-/// Builds a trial request with a predictable response. `number` selects the prompt, and whether the model should call a
-/// tool.
+/// Builds the body of a chat request with a predictable response, for testing a supplier. The random `number` selects
+/// one of three prompts and its values. Two of the prompts should cause a tool call.
 fn trial_request(model: &str, number: u64) -> Value {
     let a = number / 3 % 1_000;
     let b = number / 3_000 % 1_000;
@@ -76,7 +77,8 @@ fn trial_request(model: &str, number: u64) -> Value {
 }
 
 impl Market {
-    /// Starts the job that sends trial requests to suppliers. Several processes may run it.
+    /// Starts the job that periodically sends trial requests to suppliers to check that they respond correctly. It is
+    /// safe to run the job in several processes.
     pub fn start_trials(&self, jobs: &Jobs) {
         let Some(every_us) = DAY_US.checked_div(self.config.trials_per_day) else { return };
         let interval = Duration::from_micros(every_us / 2).min(Duration::from_secs(60));
@@ -145,8 +147,9 @@ impl Market {
         Ok(tx.commit().await?)
     }
 
-    /// Sends one trial request and pays for it. Returns `None` if the funds are insufficient, and `Some(None)` if there
-    /// was no usable response.
+    /// Sends one trial request to `offer` and reports its usage for payment. Returns `None` if the trial account has
+    /// insufficient funds, `Some(None)` if the supplier returned no usable response, and `Some(Some(response))`
+    /// otherwise.
     async fn send_trial(
         &self,
         offer: &AvailableOffer,

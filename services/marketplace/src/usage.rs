@@ -23,10 +23,12 @@ use store::db::sql::{Row, sql};
 /// The maximum number of usage records per request.
 const ROWS_MAX: usize = 1_000;
 
-/// The number of frozen responses among the last 100 at which a buyer and a supplier are permanently separated.
+/// The number of disputed responses, among the last 100 between a buyer and a supplier, at which the two are
+/// permanently barred from trading with each other. A response is disputed (frozen and not paid) if their reported
+/// token counts disagree.
 const FROZEN_MAX: u64 = 3;
-/// The number of interrupted responses with mismatched counts, among the last 100, at which a buyer and a supplier are
-/// permanently separated.
+/// The number of interrupted responses with mismatched token counts, among the last 100 between a buyer and a supplier,
+/// at which the two are permanently barred from trading with each other.
 ///
 /// Real users interrupt responses less often than this, but a buyer who underreports its usage would claim an
 /// interruption.
@@ -34,7 +36,8 @@ const INTERRUPTED_MAX: u64 = 25;
 
 const PAGE_SIZE: u64 = 1_000;
 
-/// One side's usage report for one response.
+/// The token usage of one model response, as reported by either the buyer or the supplier. The response is settled once
+/// both have reported it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UsageReport {
@@ -47,10 +50,12 @@ pub(crate) struct UsageReport {
     /// Whether the response was interrupted.
     #[serde(default)]
     cut: bool,
-    /// The buyer's signed receipt.
+    /// The buyer's signature over the request ID, the pass ID and the token counts. It is required only in a buyer's
+    /// report.
     #[serde(default)]
     receipt: String,
-    /// The supplier's proof that the buyer sent the request.
+    /// The buyer's signature on the original request, which proves that the buyer sent it. It is required only in a
+    /// supplier's report.
     asked: Option<RequestSignature>,
 }
 
@@ -119,7 +124,8 @@ pub(crate) async fn report(
     Ok(json_response(StatusCode::OK, &json!({ "acknowledged": shown.len(), "rows": shown })))
 }
 
-/// Records one account's usage reports in a transaction, and returns the state of each report.
+/// Records one account's usage reports in a single transaction. Returns a JSON object for each report with its
+/// settlement state, e.g. `waiting` or `paid`, or the reason why it was rejected.
 pub(crate) async fn record_all(
     market: &Market,
     account: &Account,
@@ -145,8 +151,9 @@ pub(crate) async fn record_all(
     Ok(shown)
 }
 
-/// Records one side's report, and settles the response once both sides have reported. The inner result is the state of
-/// the response, or the reason that the report is invalid.
+/// Records a buyer's or supplier's usage report, and settles the payment if the other party has also reported. The
+/// inner result is `Ok` with the settlement state (e.g. `waiting` or `paid`), or `Err` with the reason why the report
+/// is invalid.
 async fn record_report(
     tx: &mut DbTransaction,
     account: &Account,
@@ -204,7 +211,8 @@ fn read_tokens(row: &Row) -> Result<Tokens, sqlx::Error> {
     Ok(Tokens { prompt: row.unsigned("prompt_tokens")?, completion: row.unsigned("completion_tokens")? })
 }
 
-/// Settles a response that both sides have reported.
+/// Settles the payment for a response that both parties have reported. `tokens` is `[buyer's counts, supplier's
+/// counts]`. Returns the resulting state: `paid`, `cut` (interrupted) or `frozen` (disputed and not paid).
 async fn close(
     tx: &mut DbTransaction,
     (pass, request): (&IssuedPass, &str),
@@ -242,7 +250,7 @@ async fn close(
     Ok(state)
 }
 
-/// Stores the outcome of a response in the `trades` table.
+/// Inserts a row into the `trades` table with the settlement state, token counts and payment amounts of one response.
 pub(crate) async fn record(
     tx: &mut DbTransaction,
     pass: &IssuedPass,
@@ -260,7 +268,8 @@ pub(crate) async fn record(
     tx.run(trade.bind(now_us)).await.map(drop)
 }
 
-/// Permanently separates the buyer and the supplier of a pass if their reports differ too often.
+/// Permanently bars the buyer and the supplier of `pass` from trading with each other if their usage reports have
+/// disagreed too often in their last 100 trades.
 async fn separate_if_disputed(tx: &mut DbTransaction, pass: &IssuedPass, now_us: u64) -> Result<(), sqlx::Error> {
     let text = "SELECT state, count(*) AS answers FROM (SELECT state FROM trades WHERE buyer_id = $1 AND supplier_id = $2 \
                 ORDER BY at_us DESC LIMIT 100) lately GROUP BY state";
@@ -287,7 +296,7 @@ pub(crate) struct AccountDeltas(BTreeMap<String, AccountDelta>);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AccountDelta {
     pub(crate) balance: i64,
-    /// The amount that is no longer reserved.
+    /// The amount, in nano-USD, by which the account's reserved funds decrease because they were spent or returned.
     pub(crate) released: i64,
     pub(crate) paid_nano_usd: i64,
     pub(crate) responses: i64,
@@ -358,7 +367,8 @@ pub(crate) async fn list(
     Ok(json_response(StatusCode::OK, &json!({ "usage": rows, "waiting": waiting, "next": next })))
 }
 
-/// Returns the most recent responses that only one side has reported so far.
+/// Returns the most recent usage reports of `account`'s trades that are not settled yet, because only the buyer or only
+/// the supplier has reported.
 async fn pending_reports(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx::Error> {
     let text = "SELECT r.pass_id, r.request_id, r.side, r.prompt_tokens, r.completion_tokens, r.at_us FROM usage_reports r \
                 JOIN passes p ON p.id = r.pass_id WHERE (p.buyer_id = $1 OR p.supplier_id = $1) \

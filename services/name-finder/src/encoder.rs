@@ -31,8 +31,8 @@ pub(crate) struct Config {
     pub(crate) id2label: BTreeMap<usize, String>,
 }
 
-/// The name of BERT's layer stack and the names of each layer's parts: query, key, value, attention output, attention
-/// norm, up projection, down projection and output norm.
+/// The tensor names of a BERT model, as `(name of the layer stack, names of each layer's parts)`. The parts are, in
+/// order: query, key, value, attention output, attention norm, up projection, down projection and output norm.
 const BERT: (&str, [&str; 8]) = (
     "encoder",
     [
@@ -150,8 +150,8 @@ impl Encoder {
         (self.words.len() / self.width, self.positions.len() / self.width)
     }
 
-    /// Returns the probability of each label for each token of the sequences, in order. The sequences are concatenated
-    /// without padding.
+    /// Runs the model on token sequences and returns the label probabilities as a flat matrix, with one row per token
+    /// and one column per label. The rows of all sequences follow each other without padding.
     pub(crate) fn chances(&self, sequences: &[&[u32]]) -> Vec<f32> {
         let width = self.width;
         let mut state = Vec::new();
@@ -182,7 +182,8 @@ impl Encoder {
         chances
     }
 
-    /// Computes self-attention within one sequence.
+    /// Computes multi-head self-attention for one sequence and writes the result to `out`. `parts` is `[queries, keys,
+    /// values]`, each with one row per token.
     fn attend(&self, parts: [&[f32]; 3], out: &mut [f32]) {
         const FITS: &str = "all parts have the rows of one sequence";
         let rows = out.len() / self.width;

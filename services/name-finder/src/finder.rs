@@ -14,10 +14,11 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The maximum number of passages whose hash and matches are cached. The cache uses about 50 MB and covers about 30 MB
-/// of text.
+/// The capacity of the LRU cache that maps the hash of a text passage to the entities found in it. A full cache uses
+/// about 50 MB and covers about 30 MB of text.
 const SEEN_MAX: NonZeroUsize = NonZeroUsize::new(400_000).expect("it is not zero");
-/// The amount of text per core that one request may process before the next request gets a turn.
+/// The amount of text per CPU core that one request may run through the model before it yields the model to the next
+/// waiting request.
 ///
 /// Units: bytes.
 const TURN: usize = 1_600;
@@ -32,7 +33,8 @@ pub(crate) struct Finder {
     seen: Arc<Mutex<MatchCache>>,
 }
 
-/// The options of a search.
+/// The options for finding entities in the texts of one request: the entity types, the minimum score, and the limit on
+/// uncached text.
 pub(crate) struct SearchOptions {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) score_min: f32,
@@ -50,10 +52,11 @@ pub(crate) enum Beyond {
     Refuse,
 }
 
-/// The matches in one text.
+/// The entities that were found in one text, and whether any part of the text was skipped.
 pub(crate) struct Read {
     pub(crate) found: Vec<EntityMatch>,
-    /// The first passage that the model did not process.
+    /// The byte range of the first passage that was skipped because the request exceeded its limit on uncached text. It
+    /// is `None` if the whole text was processed.
     pub(crate) not_read: Option<Range<usize>>,
 }
 
@@ -70,7 +73,8 @@ impl Finder {
         Self { tagger: Arc::new(tagger), turn: Arc::default(), seen: Arc::new(Mutex::new(LruCache::new(SEEN_MAX))) }
     }
 
-    /// Measures the throughput on this machine in characters per second, as the better of two runs on a sample letter.
+    /// Benchmarks the model on this machine and returns its throughput in characters per second. Uses the faster of two
+    /// runs on a sample text.
     pub(crate) async fn measure(&self) -> Result<u64> {
         const LINE: &str =
             "Dear Mrs Okafor, thank you for your letter of 12 May, which our office in Leeds has passed on to me.";
@@ -84,8 +88,8 @@ impl Finder {
         Ok(best as u64)
     }
 
-    /// Finds the requested entities in texts. Each text is paired with the name of the field that contains it.
-    /// Processed passages stay cached even if the caller stops waiting.
+    /// Finds the entities that `wanted` selects, and returns one result per text. Each element of `texts` is `(text,
+    /// name of the field that contains it)`. Processed passages stay cached even if the caller stops waiting.
     pub(crate) async fn find(&self, texts: &[(&str, &str)], wanted: &SearchOptions) -> Result<Vec<Read>, NotRead> {
         let parts = |text: &str| -> Vec<(Range<usize>, Hash)> {
             let read = passages(text).into_iter().filter(|at| self.tagger.reads(&text[at.clone()]));

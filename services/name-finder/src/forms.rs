@@ -11,19 +11,20 @@ use regex::Regex;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The maximum distance before a value at which its label is searched for.
+/// How far before a value, such as a date, to search for its label, such as "date of birth".
 ///
 /// Units: bytes.
 const NEAR: usize = 60;
-/// The fixed score of a pattern match, which has no probability. The score is above the threshold that guardrails
-/// request.
+/// The confidence score of every regex match, since a regex gives no probability. The value is above the score
+/// threshold that the gateway's guardrails request.
 const SCORE: f32 = 0.85;
 
-/// A value pattern that counts as a match only after a label.
+/// A regex for a value, such as a date, that counts as an entity only if a label, such as "date of birth", precedes it.
 struct LabeledPattern {
     kind: Kind,
     value: Regex,
-    /// The label pattern, which matches at the end of the text before a value, as normalized by [`plain`].
+    /// The regex for the label. It must match the end of the text that precedes the value, after that text is
+    /// normalized by [`plain`].
     label: Regex,
 }
 
@@ -32,7 +33,8 @@ struct Forms {
     address: Regex,
     /// The pattern for a title or label followed by a name. The name is a capture group.
     titled: Regex,
-    /// The patterns for field names and column headers whose entire value is a match.
+    /// Regexes for field names and column headers, such as `last name`, whose entire value is an entity of the paired
+    /// type.
     whole: [(Kind, Regex); 2],
 }
 
@@ -83,7 +85,8 @@ pub(crate) fn find(text: &str, member: &str) -> Vec<EntityMatch> {
     found
 }
 
-/// Classifies an entire value by its field name or column header.
+/// Returns the entity type of `value` if its field name or column header `head` identifies one, e.g. `date of birth`,
+/// and the whole value has a matching format.
 fn kind_below(head: &str, value: &str) -> Option<Kind> {
     if value.len() > 120 || value.contains('\n') {
         return None;

@@ -17,7 +17,8 @@ impl Kind {
     pub(crate) const ALL: [Self; 5] =
         [Self::Person, Self::Location, Self::Address, Self::BirthDate, Self::DocumentNumber];
 
-    /// Returns the name of the type in responses, which is also used in placeholders.
+    /// Returns the name of the entity type, e.g. `PERSON`. The name appears in API responses and in the placeholders
+    /// that replace redacted text.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Location => "LOCATION",
@@ -53,7 +54,8 @@ pub(crate) struct EntityMatch {
     pub(crate) score: f32,
 }
 
-/// The minimum score at which a name is also searched for in the rest of its text.
+/// The minimum confidence score at which a detected person's name is trusted enough to also mark its other occurrences
+/// in the same text.
 const SURE: f32 = 0.85;
 
 /// Sorts the matches by position and merges overlapping matches.

@@ -25,7 +25,8 @@ pub(crate) struct Linear {
 
 enum PackedWeights {
     Float(PackedBMatrix<f32>),
-    /// Quantized weights, with the quantization step of each output.
+    /// Weights that are quantized to 8-bit integers, and the scale factor of each output, which converts its integer
+    /// weights back to floats.
     Whole(PackedBMatrix<i8>, Vec<f32>),
 }
 
@@ -85,8 +86,8 @@ impl Linear {
         }
     }
 
-    /// Applies the quantized layer. Each row has its own scale, so that the matches in a text do not depend on the
-    /// other texts in the batch.
+    /// Applies the layer with 8-bit quantized weights. Each input row is quantized with its own scale, so that the
+    /// result for one text does not depend on the other texts in the batch.
     fn apply_whole(&self, input: &[f32], weights: &PackedBMatrix<i8>, steps: &[f32]) -> Vec<f32> {
         let rows = input.len() / self.inputs;
         let outputs = self.bias.len();
@@ -117,8 +118,8 @@ impl Linear {
     }
 }
 
-/// Rounds a number to a byte by adding 2^23. A float of that size has no fraction, so its low bits are the integer.
-/// Unlike a cast, this can be vectorized.
+/// Rounds a float between 0 and 255 to the nearest `u8`. Adding 2^23 pushes the fraction out of the mantissa, which
+/// leaves the integer in the low bits. Unlike a cast, this can be vectorized.
 fn rounded(number: f32) -> u8 {
     (number + 8_388_608.0).to_bits() as u8
 }

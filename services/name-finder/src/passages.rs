@@ -5,11 +5,12 @@ use std::ops::Range;
 
 /// The maximum length of a passage, in bytes.
 const PASSAGE_MAX: usize = 400;
-/// The minimum length at which a line that ends mid-sentence is treated as wrapped.
+/// The minimum length, in bytes, at which a line that ends mid-sentence is assumed to be hard-wrapped and is joined
+/// with the next line.
 const WRAPPED_MIN: usize = 50;
 
-/// Splits a text into passages by line. Wrapped lines are joined, long lines are split at sentences, and leading digits
-/// and punctuation are dropped.
+/// Splits `text` into passages for the model and returns their byte ranges. A passage is normally one line, without
+/// leading digits and punctuation. Hard-wrapped lines are joined, and long lines are split between sentences.
 pub(crate) fn passages(text: &str) -> Vec<Range<usize>> {
     let mut all = Vec::new();
     let mut begin = 0;

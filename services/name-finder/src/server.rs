@@ -16,9 +16,11 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 const BODY_MAX: usize = 16 << 20;
-/// The default limit on uncached characters per request.
+/// The default maximum number of characters per request that the model has to process. Text whose results are already
+/// cached does not count.
 const NEW_CHARACTERS_MAX: usize = 1_000_000;
-/// The entity type that marks a partially processed text in a response.
+/// The special `entity_type` in a response that marks the first passage that was skipped because the request had too
+/// much uncached text.
 const NOT_READ: &str = "NOT_READ";
 
 /// The service details that the gateway shows to the operator who enables the guardrail.
@@ -105,7 +107,8 @@ fn refusal(status: StatusCode, error: String) -> Refusal {
     (status, Json(json!({ "error": error })))
 }
 
-/// Formats the matches as JSON, with offsets in characters as Python counts them.
+/// Formats the entity matches in `text` as a JSON array. Converts byte offsets to Unicode code point offsets, which
+/// Presidio's Python API uses.
 fn shown(text: &str, read: &Read) -> Value {
     let mut bytes = 0;
     let mut characters = 0;

@@ -14,8 +14,8 @@ use tokenizers::models::wordpiece::WordPiece;
 use tokenizers::normalizers::BertNormalizer;
 use tokenizers::pre_tokenizers::bert::BertPreTokenizer;
 
-/// The target number of tokens per batch. This is enough to justify a pass over the weights, and small enough for a
-/// core's cache.
+/// The target number of tokens per inference batch. The value is large enough to amortize reading the weights, and
+/// small enough for a batch to fit in one core's cache.
 const BATCH: usize = 192;
 /// The score below which a word is never part of a match, regardless of the requested threshold.
 const SCORE_MIN: f32 = 0.3;
@@ -23,13 +23,15 @@ const SCORE_MIN: f32 = 0.3;
 pub(crate) struct Tagger {
     tokenizer: Tokenizer,
     encoder: Encoder,
-    /// The entity type of each label.
+    /// The entity type for each of the model's output labels, indexed by label ID. It is `None` for labels that are not
+    /// a supported entity type.
     kinds: Vec<Option<Kind>>,
-    /// The special tokens that start and end a sequence.
+    /// The IDs of the special tokens `[CLS]` and `[SEP]`, which start and end each sequence.
     ends: [u32; 2],
     unknown: u32,
     is_cased: bool,
-    /// Whether the model is case-sensitive and only has labels for entities that are capitalized.
+    /// Whether text without capital letters can be skipped. This is true if the model is case-sensitive and detects
+    /// only people and locations, which are capitalized.
     needs_capitals: bool,
 }
 
@@ -67,7 +69,8 @@ impl Tagger {
         Ok(Self { tokenizer, encoder, kinds, ends, unknown, is_cased, needs_capitals })
     }
 
-    /// Returns whether a passage is worth passing to the model.
+    /// Returns whether `passage` needs to be run through the model. A passage without capital letters is skipped if the
+    /// model detects only capitalized names.
     pub(crate) fn reads(&self, passage: &str) -> bool {
         !self.needs_capitals || passage.chars().any(words::is_capital)
     }
@@ -88,7 +91,8 @@ impl Tagger {
         Ok(passages.iter().zip(&words).map(|(passage, words)| self.found(passage, words, &mut rest)).collect())
     }
 
-    /// Returns the words of a passage that are passed to the model.
+    /// Tokenizes `passage` and returns the words to pass to the model. If the model detects only capitalized names,
+    /// only possible names and the words around them are kept.
     fn words(&self, passage: &str) -> Result<Vec<Word>> {
         let tokens =
             self.tokenizer.encode(passage, false).map_err(|_| anyhow!("failed to tokenize the text with vocab.txt"))?;
@@ -108,8 +112,9 @@ impl Tagger {
         own
     }
 
-    /// Builds the matches of a passage, consuming its probabilities from `rest`. Each word is classified by its first
-    /// token, and consecutive words of the same type form one match.
+    /// Converts the model's label probabilities for one passage into entity matches. Takes the passage's probabilities
+    /// from the front of `rest` and advances that slice. Each word is classified by its first token, and consecutive
+    /// words of the same type form one match.
     fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<EntityMatch> {
         let mut all = Vec::<EntityMatch>::new();
         for Word { at, tokens } in words {
@@ -153,7 +158,8 @@ fn batches(sequences: &[Vec<u32>]) -> Vec<Vec<&[u32]>> {
     all
 }
 
-/// Returns whether a name can continue across the separator that follows it.
+/// Returns whether the next word can be part of the same name, given the `name` so far and the separator `between` the
+/// two. Spaces, hyphens and apostrophes qualify, as does a period after an initial.
 fn joins(name: &str, between: &str) -> bool {
     let is_initial = name.chars().next_back().is_some_and(char::is_uppercase);
     matches!(between, "" | " " | "\u{a0}" | "\n" | "\r\n" | "-" | "'" | "’")

@@ -11,7 +11,8 @@ impl<'a> Weights<'a> {
         Ok(Self(SafeTensors::deserialize(file).context("failed to read model.safetensors; download it again")?))
     }
 
-    /// Returns the values of a tensor whose rows must have `width` elements.
+    /// Returns the values of the tensor `name` as a flat, row-major vector. Returns an error if the tensor is missing,
+    /// is not `f32`, or has a last dimension other than `width`.
     pub(crate) fn rows(&self, name: &str, width: usize) -> Result<Vec<f32>> {
         let tensor = self
             .0

@@ -11,12 +11,12 @@ use tokenizers::Encoding;
 
 /// The number of words and punctuation marks that are kept on each side of a possible name.
 const AROUND: usize = 4;
-/// The maximum number of tokens for a possible name and for any other word. Numbers and foreign words have many tokens
-/// that carry little information.
+/// The maximum number of tokens per word that are passed to the model, as `[for a possible name, for any other word]`.
+/// Words are truncated because numbers and foreign words split into many tokens that carry little information.
 const TOKENS_MAX: [usize; 2] = [4, 2];
 
-/// Lowercase greetings, titles and function words that can start a sentence. A model trained on English news mistakes
-/// such foreign words for people.
+/// Words that are never treated as names even when capitalized: greetings, titles and function words, stored in
+/// lowercase. A model trained on English news would otherwise mistake such foreign words for people.
 static NO_NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| include_str!("no_names.txt").split_whitespace().collect());
 
 /// A word or punctuation mark.
@@ -45,8 +45,9 @@ pub(crate) fn from_tokens(tokens: &Encoding) -> Vec<Word> {
     all
 }
 
-/// Keeps only possible names and the words around them. A word that maps to the `unknown` token gives the model no
-/// information, so it is not a possible name.
+/// Filters the words in `all` down to possible names and the `AROUND` words on each side of them, to reduce inference
+/// time. A word that maps to the `unknown` token does not count as a possible name, because it gives the model no
+/// information.
 pub(crate) fn around_capitals(passage: &str, all: Vec<Word>, unknown: u32) -> Vec<Word> {
     let may: Vec<bool> = all.iter().map(|word| word.tokens != [unknown] && may_be_name(passage, &word.at)).collect();
     let kept = all.into_iter().enumerate().filter_map(|(at, mut word)| {

@@ -22,14 +22,16 @@ const IGNORED_HEADER_PREFIXES: [&str; 7] = [
     "x-goog-api-client",
 ];
 
-/// The hashed fields. They are encoded as JSON, which keeps adjacent values apart.
+/// The values that are hashed into the response cache key. They are serialized as JSON first, so that the boundaries
+/// between values are unambiguous.
 #[derive(Serialize)]
 struct KeyFields<'a> {
     gateway_version: &'static str,
     cache_owner: [u8; 16],
     cache_cleared_at: u64,
     team: Option<[u8; 16]>,
-    /// The API key, if there are guardrail rules for that key alone.
+    /// The API key's ID, if guardrail rules exist for that specific key. Including it keeps the key from sharing cached
+    /// responses with keys that have other rules.
     key_with_rules: Option<[u8; 16]>,
     allowed_models: Vec<&'a str>,
     scopes: Vec<&'static str>,

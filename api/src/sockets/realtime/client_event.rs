@@ -8,13 +8,16 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// The longest `event_id`, which is kept until the provider responds. OpenAI accepts 512 characters.
+/// The maximum length of a client event's `event_id`, in bytes. It is limited because the ID is kept in memory until
+/// the provider responds. OpenAI accepts 512 characters.
 const EVENT_ID_BYTES_MAX: usize = 4_096;
 
-/// The largest event, with its parsed form, that does not count against the memory budget.
+/// The size up to which a client event does not count against the memory budget, in bytes. The size includes both the
+/// event's text and its parsed JSON.
 const UNCOUNTED_BYTES_MAX: usize = 64 << 10;
 
-/// An event is parsed once, and its tree is copied once into the request that admits it.
+/// The number of copies of an event's parsed JSON tree to reserve memory for: the parsed event itself, and its copy in
+/// the pipeline request that admits it.
 const TREE_COPIES: usize = 2;
 
 /// A valid event. Its memory stays reserved until the provider has received it.
@@ -29,7 +32,7 @@ pub(super) enum ClientEvent {
     Other(ParsedEvent),
 }
 
-/// An event whose `tree` is an object with a `type`.
+/// A client event with its original `text` and its parsed JSON `tree`, which is an object with a `type` field.
 pub(super) struct ParsedEvent {
     pub(super) text: String,
     pub(super) tree: Value,
@@ -48,7 +51,7 @@ impl EventRejection {
     }
 }
 
-/// The fields that are read without building a tree.
+/// The top-level fields of a client event, which are deserialized without parsing the whole event into a JSON tree.
 #[derive(Deserialize)]
 struct Head<'a> {
     r#type: String,

@@ -77,7 +77,8 @@ impl Conversation {
         Ok(())
     }
 
-    /// Returns the event that the provider receives, or `None` if the event first waits for admission.
+    /// Checks and screens a client event, and returns the text to send to the provider together with its memory
+    /// reservation. Returns `None` for a `response.create` event, which is sent later, after admission.
     async fn prepare_for_provider(
         &mut self,
         event: ParsedEvent,
@@ -180,7 +181,8 @@ impl Conversation {
         }));
     }
 
-    /// Requests an admitted response from the provider, with the output cap that was reserved for it.
+    /// Handles the pipeline's result for a client's `response.create` event. If the request was admitted, sends the
+    /// event to the provider with the output cap that was reserved. Otherwise, sends the rejection to the client.
     pub(super) async fn on_admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), CloseReason> {
         let Some(held) = HeldCall::take(&mut reply) else {
             self.has_final_rejection |= self.forward_rejection(reply, &event["event_id"]).await;
@@ -309,8 +311,8 @@ impl Conversation {
         self.send_to_client(event.to_string()).await
     }
 
-    /// Handles an audio buffer that was committed as an item. Admits its transcription, and requests a response if the
-    /// speaker's silence ended the turn.
+    /// Handles the provider's notice that the input audio buffer became the conversation item `item`. Requests
+    /// admission for the item's transcription, and requests a response if silence detection ended the speaker's turn.
     async fn on_audio_committed(&mut self, item: String) -> Result<(), CloseReason> {
         let speech_ms = self.speech_ms.take();
         let buffered = std::mem::take(&mut self.buffered_chars);

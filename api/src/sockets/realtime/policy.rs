@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::identity::{Caller, RouteGroup};
 
-/// Fields whose contents the client defines, so that a `model` inside them selects no model.
+/// Event fields whose contents are defined by the client. They are skipped when searching an event for model names,
+/// because a `model` key inside them does not select a model.
 const FREE_FORM_FIELDS: [&str; 4] = ["tools", "metadata", "tracing", "variables"];
 
 /// The maximum number of models that one event may name.
@@ -64,7 +65,7 @@ impl Conversation {
         Ok(())
     }
 
-    /// Checks the models that a client event names, such as a transcription model.
+    /// Checks that the caller may use the models that a client event specifies, such as a transcription model.
     ///
     /// # Errors
     /// Returns an error if the caller may not use one of the models, or if guardrails do not let audio reach it.

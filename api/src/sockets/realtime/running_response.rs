@@ -19,7 +19,8 @@ const OUTPUT_MS_PER_TOKEN: u64 = 50;
 pub(super) struct RunningResponse {
     call: Call,
     pub(super) deadline: Instant,
-    /// The reserved input tokens. `output_max` is the reserved output tokens.
+    /// The input tokens that were reserved for the response. The `output_max` field contains the reserved output
+    /// tokens.
     prompt: u64,
     output_max: u64,
     text_meter: Meter,
@@ -92,7 +93,8 @@ impl RunningResponse {
         }
     }
 
-    /// Settles the call from the complete `response`. Returns the conversation's tokens, including this response.
+    /// Settles the call with the usage in `response`, the provider's final response JSON. Returns the conversation's
+    /// total tokens, including this response.
     pub(super) fn complete(mut self, response: &str) -> u64 {
         let reported = ReportedUsage::parse(&REALTIME, response.as_bytes()).tokens;
         let usage = match reported {

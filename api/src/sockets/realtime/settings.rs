@@ -14,7 +14,7 @@ const OUTPUT_CAP_PATHS: [&str; 2] = ["/max_output_tokens", "/max_response_output
 const INPUT_FORMAT_PATHS: [&str; 2] = ["/audio/input/format/type", "/input_audio_format"];
 const OUTPUT_FORMAT_PATHS: [&str; 2] = ["/audio/output/format/type", "/output_audio_format"];
 
-/// The event ID of the gateway's own `session.update`.
+/// The event ID of the `session.update` that the gateway itself sends to turn off the provider's automatic responses.
 pub(super) const GATEWAY_UPDATE_ID: &str = "tokligence_turns";
 
 /// The settings of a session.
@@ -48,7 +48,8 @@ impl Settings {
         Some(json!({ "type": "session.update", "event_id": GATEWAY_UPDATE_ID, "session": update }))
     }
 
-    /// Rewrites the client's settings for the provider. `model` is the upstream model name.
+    /// Rewrites session settings from the client before they are sent to the provider. Replaces the model with `model`,
+    /// the upstream name, and turns off automatic responses so that the gateway can admit each response first.
     pub(super) fn rewrite_for_provider(&mut self, session: &mut Value, model: &str) {
         if let Some(named) = session.get_mut("model") {
             *named = model.into();
@@ -59,7 +60,8 @@ impl Settings {
         }
     }
 
-    /// Records the provider's settings, and rewrites them to match what the client set.
+    /// Records the session settings that the provider reported, and prepares them for the client. If the client enabled
+    /// automatic responses, they are shown as enabled although the gateway turned them off at the provider.
     pub(super) fn rewrite_for_client(&mut self, session: &mut Value) {
         self.session = billed_settings(session);
         if let Some(turns) = turn_detection_mut(session).filter(|_| self.wants_auto_response) {
@@ -103,8 +105,8 @@ impl Settings {
     }
 }
 
-/// Copies the top-level fields that [`Settings`] reads. Instructions and tools can be large, and would stay in memory
-/// for the whole session.
+/// Returns a copy of the session object with only the top-level fields that [`Settings`] reads. Instructions and tools
+/// are omitted because they can be large and would stay in memory for the whole session.
 fn billed_settings(session: &Value) -> Value {
     let places =
         [TURN_DETECTION_PATHS, TRANSCRIPTION_MODEL_PATHS, OUTPUT_CAP_PATHS, INPUT_FORMAT_PATHS, OUTPUT_FORMAT_PATHS]

@@ -16,9 +16,10 @@ const TRANSCRIPTION: &str = "conversation.item.input_audio_transcription.";
 pub(super) struct Transcripts {
     /// The response rules of the session's models.
     pub(super) rules: Option<Arc<ResponseRules>>,
-    /// The team that blocked transcripts are counted for.
+    /// The ID of the caller's team, under which blocked transcripts are counted in the guardrail statistics.
     pub(super) team: Option<[u8; 16]>,
-    /// Unfinished transcripts by item ID. A match can span several deltas.
+    /// The guardrail screener of each unfinished transcript, by item ID. It is kept between events because a match can
+    /// span several deltas.
     open: HashMap<String, StreamScreener>,
 }
 
@@ -27,8 +28,8 @@ impl Transcripts {
         Self { rules, ..Self::default() }
     }
 
-    /// Returns the events that the client receives for a `conversation.item.*` event. New matches are added to
-    /// `findings` when a transcript ends.
+    /// Applies guardrails to a `conversation.item.*` event, and returns the events to send to the client. New matches
+    /// are added to `findings` when a transcript ends.
     ///
     /// # Errors
     /// Returns [`Error::Rule`] if a rule blocks the event.

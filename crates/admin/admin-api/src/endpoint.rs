@@ -61,7 +61,7 @@ pub struct Endpoint<Q, B, R> {
 }
 
 impl<Q, B, R> Endpoint<Q, B, R> {
-    /// Defines an endpoint under [`ADMIN_PREFIX`] that responds with JSON.
+    /// Defines an endpoint that responds with JSON and whose `path` is relative to [`ADMIN_PREFIX`].
     pub const fn new(
         method: &'static str,
         path: &'static str,
@@ -88,7 +88,7 @@ impl<Q, B, R> Endpoint<Q, B, R> {
         self
     }
 
-    /// Sets the media types of a successful response. `R` describes only `application/json`.
+    /// Sets the media types of a successful response. The response type `R` describes only the `application/json` form.
     #[must_use]
     pub const fn media_types(mut self, media_types: &'static [&'static str]) -> Self {
         self.operation.media_types = media_types;

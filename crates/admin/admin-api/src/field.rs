@@ -78,7 +78,7 @@ impl<T> Patch<T> {
         self.into_change().map(Option::unwrap_or_default)
     }
 
-    /// Sets the value if there is one, and otherwise keeps the setting.
+    /// Creates a patch that sets the setting to `value`, or that leaves the setting unchanged if `value` is `None`.
     pub fn set_if_some(value: Option<T>) -> Self {
         value.map_or(Self::Keep, Self::Set)
     }
@@ -132,7 +132,7 @@ pub struct Row<T> {
 }
 
 impl<T> Row<T> {
-    /// The schema keyword that marks a row.
+    /// The JSON Schema keyword that marks an object as a row of a bulk request, which the handler validates separately.
     pub const SCHEMA_KEYWORD: &str = "x-validated-per-row";
 
     /// Creates a row from fields that the server has yet to validate, such as the cells of a spreadsheet.

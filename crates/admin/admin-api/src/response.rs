@@ -16,7 +16,7 @@ pub struct Response<T> {
 }
 
 impl<T> Response<T> {
-    /// Returns the original JSON, for code that displays all fields without naming them.
+    /// Returns the response's original JSON, for code that displays all fields generically.
     pub fn json(&self) -> &Value {
         &self.json
     }

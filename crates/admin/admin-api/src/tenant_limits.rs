@@ -4,7 +4,8 @@ use crate::field::{Dollars, Patch};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Defines [`Limits`] and [`LimitsUpdate`] from one list. `or NAME` adds a request field that takes US dollars.
+/// Defines the [`Limits`] and [`LimitsUpdate`] structs from one list of limit names. Writing `or NAME` after a limit
+/// adds the field `NAME` to [`LimitsUpdate`], which accepts that limit in US dollars.
 macro_rules! define_limits {
     ($(#[doc = $doc:literal] $name:ident $(or $dollars:ident)?,)*) => {
         /// The limits of a key, user, team or profile. A limit of 0 means unlimited.
@@ -64,7 +65,8 @@ macro_rules! define_limits {
                 Self { $($name: value(stringify!($name)),)* ..Self::default() }
             }
 
-            /// Returns the name of each numeric limit, its new value, and its new value in dollars.
+            /// Returns one tuple for each numeric limit: its name, its new value if one was given, and its new value in
+            /// US dollars if it was given in that form.
             pub fn entries(&self) -> Vec<(&'static str, Option<u64>, Option<&Dollars>)> {
                 vec![$((stringify!($name), self.$name, None $(.or(self.$dollars.as_ref()))?)),*]
             }

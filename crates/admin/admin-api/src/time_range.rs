@@ -20,7 +20,7 @@ pub struct Period {
     pub through: Option<String>,
 }
 
-/// A range of recent requests.
+/// The time range from which recent requests are selected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TimeRange {
     /// The length of a range that ends now, in seconds. It cannot be combined with `from`.

@@ -10,7 +10,8 @@ use http::{HeaderValue, StatusCode};
 use ledger::state::State;
 use store::identity::StoreError;
 
-/// The longest part of an API key that an error message repeats.
+/// The maximum length at which a name that looks like an API key is still repeated in an error message. A longer value
+/// may be a complete secret, so it is omitted.
 const KEY_PREFIX_CHARS_MAX: usize = 16;
 
 /// An error from an admin API request.
@@ -36,7 +37,8 @@ pub(crate) enum AdminError {
         /// A description of the problem.
         problem: String,
     },
-    /// An object of this kind does not exist. Prefer [`Self::not_found`] where the name is known.
+    /// The requested object does not exist. Contains the type of the object, e.g. `key`. Prefer [`Self::not_found`] if
+    /// the object's name is known.
     #[error("{}", not_found_message(.0, None))]
     NotFound(String),
     /// The object is unknown. The message explains the possible reasons.
@@ -119,7 +121,8 @@ impl AdminError {
         )
     }
 
-    /// Returns a conversion of store errors that adds the name to a "not found" error.
+    /// Returns a closure for `map_err` that converts a store error to an `AdminError`, adding `name` to the message if
+    /// the object was not found.
     pub(crate) fn with_name(name: &str) -> impl FnOnce(StoreError) -> Self + '_ {
         move |error| match error {
             StoreError::NotFound(kind) => Self::not_found(kind, name),
@@ -147,7 +150,8 @@ impl AdminError {
     }
 }
 
-/// Returns a complete sentence for a problem with a field. A problem that is a sentence already is kept.
+/// Builds the error message for an invalid or conflicting field by combining `field` and `problem` into a sentence. If
+/// `problem` is already a complete sentence, it is returned unchanged.
 fn field_message(field: &str, problem: &str) -> String {
     const VERBS: [&str; 8] = ["must ", "is ", "cannot ", "can ", "applies ", "needs ", "has ", "requires "];
     if VERBS.iter().any(|verb| problem.starts_with(verb)) {
@@ -185,7 +189,8 @@ pub(crate) fn unknown_model_message(name: &str, nearest: Option<&str>) -> String
     }
 }
 
-/// Returns the message for an unavailable part. Clients match on the part's name in `error.part`, so the names stay as they are.
+/// Returns the error message for an unavailable component, such as the database or the leader. The `part` strings must
+/// not be reworded, because clients match on them in `error.part`.
 fn unavailable_message(part: &str) -> String {
     match part {
         "the database" | "the key store" => "The database is unavailable. Try again later.".to_owned(),
@@ -263,7 +268,7 @@ fn unavailable(cause: &sqlx::Error) -> AdminError {
     AdminError::Unavailable("the database".to_owned())
 }
 
-/// Rejects a feature that was introduced in `release` while the cluster is still at an earlier release.
+/// Returns an error if the cluster has not yet been upgraded to `release`, the release that introduced `feature`.
 pub(crate) fn require_release(feature: &str, release: u8, state: &State) -> Result<(), AdminError> {
     if state.has_release(release) {
         return Ok(());

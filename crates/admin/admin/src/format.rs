@@ -8,7 +8,7 @@ use std::time::Duration;
 use store::identity::quota_name;
 use store::usage::decisions::ReachedLimit;
 
-/// Formats a duration like [`span`].
+/// Formats a `Duration` for a human-readable message, using [`span`].
 pub(crate) fn elapsed(duration: Duration) -> String {
     span(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
@@ -76,7 +76,8 @@ pub(crate) fn dimension_name(dimension: Dimension) -> &'static str {
     }
 }
 
-/// Returns the API form of a limit. `owner` is in the form that CLI commands accept.
+/// Converts a limit that was reached to its admin API description. `owner` identifies whose limit it is, in the form
+/// that CLI commands accept, e.g. `team:search`.
 pub(crate) fn describe_limit(reached: &ReachedLimit, owner: &str) -> LimitDescription {
     LimitDescription {
         of: owner.to_owned(),

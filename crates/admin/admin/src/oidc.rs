@@ -22,7 +22,7 @@ use store::identity::{FederatedIdentity, KeyExpiry, LookupError};
 /// The allowed clock skew between an issuer and this node.
 const CLOCK_SKEW_S: u64 = 90;
 
-/// An issuer cannot be created from its configuration.
+/// The error for a token issuer whose configuration cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("issuers.{issuer}: {reason}")]
 pub struct IssuerConfigError {
@@ -82,7 +82,8 @@ impl Issuers {
         Err(last)
     }
 
-    /// Fills in the fields that depend on the other issuers and on the current time.
+    /// Completes an identity from a token with the checks that need more than the token. Sets whether its email domain
+    /// belongs to another issuer, and caps its issue time at the current time plus the allowed clock skew.
     fn complete(&self, identity: FederatedIdentity) -> FederatedIdentity {
         let email = identity.email.as_deref().unwrap_or_default();
         let mut others = self.0.iter().filter(|issuer| issuer.name != identity.issuer);
@@ -96,7 +97,8 @@ impl Issuers {
         }
     }
 
-    /// Returns each issuer that users sign in with, and the expiry of its users' keys.
+    /// Returns the name of each issuer that supports sign-in, and how long its users' API keys keep working after their
+    /// last sign-in.
     pub fn key_expiries(&self) -> impl Iterator<Item = (&str, KeyExpiry)> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         issuers.map(|issuer| (issuer.name.as_str(), KeyExpiry(issuer.config.away_days)))

@@ -15,12 +15,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::identity::parse_id;
 
-/// A call to another node. Its arguments are part of its wire name, and its response is JSON.
+/// A request that one node sends to another. It is identified by a name string that also encodes its arguments, and its
+/// response is JSON.
 pub(crate) trait PeerCall {
     /// The type that the responder sends and the caller receives.
     type Response: Serialize + DeserializeOwned;
 
-    /// Returns the call's wire name, which older releases depend on.
+    /// Returns the name string that identifies this call between nodes. It must not change, because older releases
+    /// depend on it.
     fn name(&self) -> String;
 
     /// Builds the request of this call.
@@ -58,7 +60,7 @@ macro_rules! calls_without_arguments {
 calls_without_arguments! {
     /// Returns the node's running, queued and rejected requests by API key.
     ActivityCall("activity/") -> Activity;
-    /// Returns the sizes of the node's response caches.
+    /// Returns the number of entries and the size in bytes of each of the node's response caches, by cache ID.
     CacheSizesCall("caches/") -> BTreeMap<String, (u64, u64)>;
     /// Returns one checksum of all models in the node's configuration file.
     ConfigChecksumCall("file-models/sum") -> String;
@@ -68,14 +70,14 @@ calls_without_arguments! {
     FindingsCall("doctor/findings") -> Vec<(String, Finding)>;
     /// Returns examples of the node's guardrail matches.
     GuardrailExamplesCall("firewall-examples") -> Vec<Example>;
-    /// Returns the capacity that the node holds in each pool.
+    /// Returns the capacity that the node has leased from each pool, as one row of numbers per pool.
     LeasedCapacityCall("capacity/held") -> Vec<Vec<u64>>;
     /// Returns the IDs of the members that respond to the node.
     ReachableNodesCall("doctor/reached") -> Vec<u64>;
 }
 
-/// Returns the database that the node uses. `cluster/database_check.rs` implements [`PeerCall`] for this type, because
-/// it defines the response.
+/// A peer call that returns the database that the receiving node uses. Its [`PeerCall`] implementation is in
+/// `cluster/database_check.rs`, which defines the response type.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct DatabaseCall;
 
@@ -97,7 +99,8 @@ impl PeerCall for InvalidateCacheCall {
     }
 }
 
-/// Returns the node's recent rejections. The filter stays text, because the response must repeat it exactly.
+/// A peer call that returns the receiving node's recent rejections. The filter is kept as JSON text because it is part
+/// of the call's name, which the response must repeat exactly.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RejectionsCall {
     pub(crate) filter_json: String,

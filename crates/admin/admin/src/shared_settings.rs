@@ -47,8 +47,8 @@ impl std::fmt::Debug for SharedSettings {
 }
 
 impl SharedSettings {
-    /// Applies the settings that were previously set on this node or other nodes, and starts the jobs that keep them up
-    /// to date.
+    /// Loads the replicated settings (provider API keys, guardrail rules and added models) from disk and from other
+    /// nodes, applies them, and starts the jobs that keep them in sync.
     pub(crate) async fn start(app: Arc<App>, capacity: &Capacity, prices: Arc<PriceBook>, data_dir: &Path) -> Self {
         let leader = capacity.leader().clone();
         let group = leader.group().clone();

@@ -14,8 +14,8 @@ use std::time::Duration;
 /// The directory in which `gatewayd dev` stores its keys, relative to the working directory.
 const DEV_DIR: &str = "data/dev";
 
-/// The maximum time that one endpoint can take to return its metrics. A new TLS connection and the request take three round trips, 1.2 s at
-/// 400 ms.
+/// The timeout for fetching one endpoint's metrics. A new TLS connection and the request take three round trips, which
+/// is 1.2 s at a round-trip time of 400 ms.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics of an endpoint.
@@ -42,7 +42,8 @@ impl Endpoints {
         Ok(Self(text.split(',').map(|text| parse(text.trim())).collect::<Result<_, _>>()?))
     }
 
-    /// Reads a key that dev mode stores in the working directory. Returns `None` unless all endpoints are on loopback.
+    /// Reads the key file `name` that `gatewayd dev` stores in `./data/dev`. Returns `None` if the file is missing or
+    /// any endpoint is not a loopback address, so that the key is never sent to a remote gateway.
     pub(super) fn dev_file(&self, name: &str) -> Option<String> {
         if !self.0.iter().all(is_loopback) {
             return None;
@@ -85,8 +86,8 @@ impl<R> From<Request<R>> for Call {
 }
 
 impl Call {
-    /// Creates a GET request. The path is relative to `/api/v1/admin`, unless it starts with `v1` like the client
-    /// routes.
+    /// Creates a GET request from path segments. The path is relative to `/api/v1/admin`, except that paths starting
+    /// with `v1` are absolute and those in `NON_ADMIN_ROUTES` are relative to `/api/v1`.
     pub(super) fn get(path: &[&str]) -> Self {
         let path = path.iter().map(|&segment| segment.to_owned()).collect();
         let query = Vec::new();
@@ -150,7 +151,8 @@ impl Call {
     }
 }
 
-/// The routes that need no admin role: information about the caller's own key, and sign-in.
+/// The first path segments of the routes that are under `/api/v1` instead of `/api/v1/admin`, and that need no admin
+/// role.
 const NON_ADMIN_ROUTES: [&str; 2] = ["me", "sign-in"];
 
 fn json(body: &impl Serialize) -> serde_json::Value {
@@ -164,7 +166,8 @@ pub(super) struct Client {
     endpoints: Endpoints,
     admin_key: Option<String>,
     timeout: Duration,
-    /// If set, the slot that records the first mutating request, which is then not sent.
+    /// If set, the client is in preview mode: it does not send mutating requests, and stores the first one here
+    /// instead.
     captured_change: Option<Arc<OnceLock<Value>>>,
 }
 
@@ -200,8 +203,8 @@ impl Client {
         Self { timeout: self.timeout.max(timeout), ..self.clone() }
     }
 
-    /// Returns a copy of the client that changes nothing. It records the first mutating request in the preview format,
-    /// and fails that request.
+    /// Returns a client that fails mutating requests instead of sending them, and the cell in which it stores the first
+    /// such request. The stored JSON has the format that the preview endpoint expects.
     pub(super) fn capture_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
         let kept = Arc::new(OnceLock::new());
         (Self { captured_change: Some(kept.clone()), ..self.clone() }, kept)
@@ -260,7 +263,8 @@ impl Client {
         serde_json::from_slice(body).map_err(|error| Failure::unexpected_response(&error))
     }
 
-    /// Returns the "not found" message, with the closest existing name as a suggestion.
+    /// Improves a "not found" `message` about the key, user or team in `path` by suggesting the closest existing name.
+    /// Returns `message` unchanged if there is no suggestion.
     async fn not_found(&self, path: &[String], message: String) -> String {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         let (list, name) = match path.as_slice() {

@@ -176,7 +176,8 @@ fn has_majority(status: &ClusterStatus) -> bool {
     status.leader_id.is_some() && status.reaches_majority()
 }
 
-/// Returns a node's state for a table. A node without a majority cannot tell whether the others are down or it is cut off.
+/// Returns `up`, `down` or `unreachable` for a node in the status table. If the reporting node cannot reach a majority,
+/// an unresponsive node is only `unreachable`, because the reporting node itself may be the one that is cut off.
 pub(super) fn node_state(status: &ClusterStatus, node: &ClusterNode) -> &'static str {
     match node.alive {
         true => "up",
@@ -190,8 +191,9 @@ async fn apply_change(context: &Context, request: Request<ClusterStatus>) -> Res
     context.output.show(&status, |status| render_status(status))
 }
 
-/// Checks the cluster's health, based on which nodes respond. A leader that has lost its majority still considers
-/// itself the leader for a few seconds.
+/// Returns an error if the cluster has no majority or no leader, or if a node is unresponsive or has a large clock
+/// skew. The majority is checked first, because a leader that has lost it still reports itself as the leader for a few
+/// seconds.
 pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
     if !status.reaches_majority() {
         let id = status.node_id;

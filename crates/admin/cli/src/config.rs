@@ -84,12 +84,12 @@ impl ConfigCommand {
     }
 }
 
-/// The contents of an export.
+/// All cluster settings that `gateway config export` prints.
 #[derive(Default, Serialize)]
 struct ClusterSettings {
     #[serde(flatten)]
     config: Response<ConfigExport>,
-    /// The entries of each section, by its name in the file.
+    /// The exported sections other than models and aliases, by their TOML section name.
     #[serde(flatten)]
     sections: BTreeMap<&'static str, Entries>,
     limits_in_effect: Vec<ActiveLimit>,
@@ -147,7 +147,8 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<ChangeRe
     Ok(report)
 }
 
-/// Applies changes in order. If a change is rejected, rolls back the earlier changes, including the file's models.
+/// Applies `changes` in order. If one is rejected, undoes the earlier changes and, if `models_before` is set, rolls the
+/// models back to that configuration version.
 async fn apply_changes(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
     for (index, change) in changes.iter().enumerate() {
         let Err(rejection) = change.apply(&context.client).await else { continue };
@@ -177,7 +178,7 @@ async fn apply_changes(context: &Context, changes: &[Change], models_before: Opt
     Ok(())
 }
 
-/// The desired state that a file describes.
+/// The cluster settings that the file passed to `gateway config apply` or `diff` specifies.
 #[derive(Debug, Default, PartialEq)]
 struct DesiredState {
     models: JsonObject,
@@ -186,7 +187,8 @@ struct DesiredState {
     sections: Vec<(ConfigSection, Entries)>,
 }
 
-/// Parses a file. Sections other than those read here are specific to one node.
+/// Parses a TOML file of cluster settings. Fails if the file has any section that is not cluster-wide, because such
+/// sections belong in a node's own configuration file.
 fn read(text: &str) -> Result<DesiredState, String> {
     let mut all: JsonObject = toml::from_str(text.trim_start_matches('\u{feff}'))
         .map_err(|error| gateway_config::redact::text(&error.to_string()))?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const HEADINGS: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The number of polls between progress messages. Waiting stops after `STALLED_POLLS_MAX` polls without progress.
+/// The number of polls between progress messages while waiting for a price correction to complete.
 const POLLS_PER_MESSAGE: u32 = 20;
 const STALLED_POLLS_MAX: u32 = 240;
 

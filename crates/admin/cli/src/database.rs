@@ -13,7 +13,8 @@ use serde_json::json;
 use std::time::Duration;
 use store::db::{CopySummary, Database, DatabaseTransfer, Progress, TransferError};
 
-/// The interval at which changes are copied and the nodes are polled for the database that they use.
+/// During a database migration, the interval at which new changes are copied and the nodes are asked which database
+/// they use.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]

@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 use store::identity::{LIMITS, quota_rows};
 use store::priority_names;
 
-/// The fields that are shown first, in this order. The other fields follow in name order.
+/// The fields of a key, user or team that are displayed first, in this order. The remaining fields follow
+/// alphabetically.
 const LEADING_FIELDS: [&str; 10] =
     ["name", "id", "prefix", "email", "role", "user", "team", "tier", "priority", "priority_ceiling"];
 /// The ID fields that are hidden because the corresponding name is shown.
@@ -30,12 +31,12 @@ pub(super) fn render_fields(shown: &Value) -> String {
     pairs(fields.iter().map(|(name, value)| (name.as_str(), value.clone())))
 }
 
-/// Returns the display name of a field, adjusted for amounts that are shown in dollars.
+/// Returns the label for the field `name`, with `nano_` removed because nano-USD amounts are displayed in dollars.
 pub(super) fn label(name: &str) -> String {
     name.replace("nano_", "")
 }
 
-/// Returns whether a field's value means "no limit". A priority of 0 is a meaningful value.
+/// Returns whether a field is 0, which means "no limit". Priority fields are excluded, because 0 is a valid priority.
 fn is_unlimited(name: &str, value: &Value) -> bool {
     value.as_u64() == Some(0) && !name.starts_with("priority")
 }
@@ -60,7 +61,8 @@ pub(super) fn scope_cell(scope: &str, name: Option<&str>) -> String {
     }
 }
 
-/// Formats the limits of a key, user or team for one table cell. Burst limits appear only in `show`.
+/// Summarizes the limits of a key, user or team in one table cell. Burst limits are omitted, and appear only in the
+/// output of the `show` commands.
 pub(super) fn limits_cell(limits: &Limits) -> String {
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && !row.unit.is_empty());
     let format = |row: &store::identity::LimitRow| {

@@ -29,8 +29,8 @@ fn command_lines(script: &str) -> Vec<Vec<String>> {
     lines.map(|line| shlex::split(&first_command(line)).unwrap_or_else(|| panic!("unclosed quote: {line}"))).collect()
 }
 
-/// Cuts a line at its first pipe, redirection or separator, and replaces command substitutions with a placeholder.
-/// `shlex` removes comments.
+/// Returns the first command of a shell line, up to the first pipe, redirection, separator or comment. Each `$(...)`
+/// substitution is reduced to a placeholder.
 fn first_command(line: &str) -> String {
     let mut kept = String::new();
     let mut quote = None;
@@ -111,7 +111,7 @@ fn escape_markdown(text: &str) -> String {
     text.split('`').enumerate().map(outside_code).collect::<Vec<_>>().join("`")
 }
 
-/// Restores the final period that clap removes.
+/// Escapes a help text for Markdown, and adds back the final period that clap strips from doc comments.
 fn ensure_period(text: &str) -> String {
     if text.is_empty() { String::new() } else { crate::failure::ensure_period(&escape_markdown(text)) }
 }
@@ -135,7 +135,8 @@ fn option_row(arg: &Arg) -> String {
     format!("| `{}` | {} |", name.trim_end().replace('|', "\\|"), parts.join(" "))
 }
 
-/// Returns one table for each help heading of a command. Only the root lists the global options.
+/// Formats a command's arguments and options as Markdown tables, one per help heading. The global options are listed
+/// only if `is_root` is true.
 fn option_tables(command: &Command, is_root: bool) -> Vec<String> {
     let mut tables: Vec<(&str, Vec<String>)> = Vec::new();
     for arg in command.get_positionals().chain(command.get_arguments().filter(|arg| !arg.is_positional())) {
@@ -166,7 +167,7 @@ fn notes(command: &Command) -> Vec<String> {
     text(command.get_after_help()).split("\n\n").filter(|part| !part.is_empty()).map(paragraph).collect()
 }
 
-/// Appends the sections of a command and its subcommands.
+/// Appends the Markdown reference documentation for `command` and all its subcommands to `blocks`.
 fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
     let level = if path.contains(' ') { "###" } else { "##" };
     blocks.push(format!("{level} gateway {path}"));
@@ -185,7 +186,7 @@ fn add_sections(blocks: &mut Vec<String>, command: &Command, path: &str) {
 #[derive(Default)]
 struct OldNames {
     commands: BTreeMap<String, String>,
-    /// The commands that have each renamed option, by (old name, replacement).
+    /// Maps each renamed option, as `(old name, replacement)`, to the commands that have it.
     options: BTreeMap<(String, String), Vec<String>>,
 }
 

@@ -91,8 +91,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     }
 }
 
-/// Lists the settings that were made by command and differ from the node files. They are not problems, but anyone who
-/// reads the files should know about them.
+/// Returns notes about the limits, model settings and provider API keys that were changed at runtime and override the
+/// configuration files. These are not problems, but they would surprise someone who reads only the files.
 async fn notes(context: &Context) -> String {
     let client = &context.client;
     let limits = client.call(pools::LIST.request()).await.unwrap_or_default();
@@ -112,7 +112,8 @@ async fn notes(context: &Context) -> String {
     .concat()
 }
 
-/// Returns the note for one type of setting, or an empty string if there are no names.
+/// Returns a note that the `settings` (e.g. "Limits") of `names` were changed at runtime, with the `command` that shows
+/// them. Returns an empty string if `names` is empty.
 fn override_note<'a>(settings: &str, names: impl Iterator<Item = &'a str>, command: &str) -> String {
     let names = names.map(text_cell).collect::<Vec<_>>().join(", ");
     if names.is_empty() {

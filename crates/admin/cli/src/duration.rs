@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `90m`. The error shows the format, which `humantime`'s own errors do not.
+/// Parses a duration such as `90m`. Unlike `humantime`'s own errors, the error message shows examples of the expected
+/// format.
 pub(crate) fn parse(text: &str) -> Result<Duration, &'static str> {
     humantime::parse_duration(text).map_err(|_| "expected a duration with a unit, such as 30s, 90m, 24h or 7d")
 }

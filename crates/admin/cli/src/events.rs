@@ -9,10 +9,11 @@ use clap::Subcommand;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The maximum time that a request waits for new events.
+/// The maximum time that one long-poll request of `gateway events tail` waits for new events.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The number of retries, `RETRY_DELAY` apart, when no endpoint responds. Another endpoint or a restarted node may respond.
+/// The maximum number of consecutive retries, `RETRY_DELAY` apart, when no endpoint responds. Retrying lets `gateway
+/// events tail` survive a node restart or switch to another endpoint.
 const RETRIES_MAX: u32 = 30;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -147,7 +148,7 @@ fn is_empty_value(value: &Value) -> bool {
     }
 }
 
-/// Formats a value without quotes or empty fields.
+/// Formats a JSON value compactly for one line of output, without quotes and without fields that are empty or zero.
 fn format_compact(value: &Value) -> String {
     match value {
         Value::Object(map) => {

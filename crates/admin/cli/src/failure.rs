@@ -5,16 +5,18 @@ use serde_json::Value;
 use std::fmt;
 use std::path::Path;
 
-/// The opening sentence for an unknown outcome. The gateway uses the same wording.
+/// The first sentence of the error message when it is unknown whether a change was applied. It matches the gateway's
+/// wording, so that it is not printed twice.
 const UNKNOWN_OUTCOME: &str = "The change may or may not have been applied.";
 
-/// The advice after a change whose outcome is unknown.
+/// The advice that is appended to an error message when it is unknown whether a change was applied.
 pub(super) const CHECK_FIRST: &str = "Check the current state before you try again.";
 
 const INVALID_KEY: &str = "The gateway rejected the key as invalid. Check that it is correct and has not expired or \
                            been revoked. If you use SSO, run `gateway login` again.";
 
-/// The components that can be unavailable while the cluster is healthy.
+/// The storage components that a 503 response can name as unavailable. Their outage is reported as `Failure::Unhealthy`
+/// and not as a lost quorum, because the cluster itself is still working.
 const STORES: [&str; 2] = ["the database", "the key store"];
 
 /// The reason that a command failed.
@@ -28,7 +30,7 @@ pub(super) enum Failure {
     Unhealthy(String),
     /// No endpoint responds.
     Unreachable(String),
-    /// The gateway responds but cannot proceed without a majority.
+    /// The gateway responds, but cannot handle the request because it cannot reach a majority of the cluster's nodes.
     NoQuorum(String),
     /// The change conflicts with the current state.
     Conflict(String),

@@ -63,7 +63,8 @@ pub(super) fn command() -> Command {
     map_leaves(root, "", &complete).help_template(template)
 }
 
-/// Applies `change` to every command without subcommands, passing its current path, e.g. `model limits update`.
+/// Applies `change` to every leaf command in the tree. `change` also receives the command's path under its current
+/// name, e.g. `model limits update`.
 fn map_leaves(command: Command, path: &str, change: &dyn Fn(Command, &str) -> Command) -> Command {
     if !command.has_subcommands() {
         return change(command, &current_path(path));
@@ -92,7 +93,8 @@ fn current_path(path: &str) -> String {
     }
 }
 
-/// Returns the current path of the command that `words` start with, whether they use old or new names.
+/// Returns the path of the command that the arguments in `words` invoke, e.g. `model limits update`. Aliases and former
+/// command names are translated to the current names.
 pub(super) fn resolve(words: &[&str]) -> String {
     let root = crate::Command::command();
     let mut command = &root;

@@ -32,7 +32,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tenants::Tenants;
 
-/// The interval at which spend is read from the other gateway.
+/// The interval at which `gateway import litellm --follow` reads spend from LiteLLM's database.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for the import, which writes thousands of users in one transaction.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -126,14 +126,16 @@ impl LitellmArgs {
     }
 }
 
-/// The changes that were applied, or that a dry run would apply.
+/// The changes that a LiteLLM import applied to the gateway, or that it would apply if this is a dry run.
 struct ImportResult {
     models: Response<ConfigOutcome>,
-    /// The imported models that have no price. A dry run does not determine them.
+    /// The names of the imported models that have no price. `None` in a dry run, which skips the price check.
     without_price: Option<Vec<String>>,
-    /// The result for teams, users and keys, or `None` if LiteLLM has no keys.
+    /// The result of importing teams, users and API keys. `None` if LiteLLM has no API keys, in which case that step is
+    /// skipped.
     tenants: Option<Response<SyncResult>>,
-    /// The keys that were deleted in LiteLLM. The final sync does not list them, because they are revoked before it.
+    /// The previously imported API keys that have since been deleted in LiteLLM. They are stored here because the
+    /// import revokes them before its final sync request, whose response therefore omits them.
     missing_keys: Vec<MissingKey>,
 }
 
@@ -193,7 +195,8 @@ async fn apply_import(
     Ok(ImportResult { tenants: Some(applied), ..result })
 }
 
-/// Adds the imported models and aliases to the existing ones.
+/// Adds the imported models and aliases to the gateway's current configuration, replacing entries that have the same
+/// name.
 async fn import_models(client: &Client, models: &Models, dry_run: bool) -> Result<Response<ConfigOutcome>, Failure> {
     let mut current = client.call(config::EXPORT.request()).await?.into_inner();
     current.models.extend(models.tables.clone());
@@ -207,7 +210,8 @@ async fn import_models(client: &Client, models: &Models, dry_run: bool) -> Resul
     client.call(config::APPLY.with_body(&request)).await
 }
 
-/// Sets the prices that the gateway does not have yet. Returns the imported models that still have no price.
+/// Sets each imported price that the gateway lacks or that differs from the gateway's price. Returns the names of the
+/// imported models that still have no price.
 async fn import_prices(client: &Client, models: &Models) -> Result<Vec<String>, Failure> {
     let existing = client.call(prices::LIST.request()).await?;
     for (model, price) in &models.prices {
@@ -220,7 +224,8 @@ async fn import_prices(client: &Client, models: &Models) -> Result<Vec<String>, 
     Ok(without_price.into_iter().filter(|model| models.tables.contains_key(model)).collect())
 }
 
-/// Returns whether an existing price matches every part that an imported price specifies.
+/// Returns whether `existing` has the same value for every token price that `imported` specifies (input, output, cached
+/// input and cache write).
 fn is_same_price(existing: &ModelPrice, imported: &PriceInput) -> bool {
     let parts = [
         (Some(existing.input_nano_usd_per_1k), imported.input_nano_usd_per_1k),
@@ -231,7 +236,8 @@ fn is_same_price(existing: &ModelPrice, imported: &PriceInput) -> bool {
     parts.into_iter().all(|(existing, imported)| imported.is_none() || existing == imported)
 }
 
-/// Inlines a key's profile for a dry run, in which the profile does not exist yet.
+/// Returns a copy of `key`. In a dry run, the key's limit profile has not been created, so the copy contains the
+/// profile's limits instead of a reference to the profile.
 fn inline_profile(key: &SyncKey, tenants: &Tenants, dry_run: bool) -> SyncKey {
     let mut key = key.clone();
     let settings = &mut key.settings;
@@ -277,7 +283,7 @@ fn daily_usage(source: &Source) -> Result<Vec<ExternalUsage>, Failure> {
     rows.map(day).collect()
 }
 
-/// Counts the spend in LiteLLM against the gateway's budgets.
+/// Sends the spend that was read from LiteLLM to the gateway, so that it counts against the gateway's budgets.
 async fn record_spend(client: &Client, tenants: &Tenants) -> Result<Response<ExternalSpendResult>, Failure> {
     let request = RecordExternalSpendRequest { rows: tenants.spend.iter().cloned().map(Row::from).collect() };
     client.call(external_usage::RECORD_SPEND.with_body(&request)).await

@@ -9,7 +9,8 @@ use serde::Deserialize;
 
 const HEADINGS: [&str; 7] = ["NODE", "JOB", "LEADER ONLY", "LAST SUCCESS", "FAILURES", "PANICS", "ERROR"];
 
-/// Prints the jobs of the endpoints that respond, and fails if any endpoint does not.
+/// Prints the background jobs of each node given in `--endpoint`. Returns an error if any node cannot list its jobs,
+/// after printing the jobs of the others.
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let mut jobs: Vec<Response<BackgroundJob>> = Vec::new();
     let mut outcome = Ok(());

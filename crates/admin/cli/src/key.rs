@@ -108,11 +108,11 @@ fn day(text: &str) -> Result<String, String> {
         .map_err(|_| "expected a date such as 2027-01-31".to_owned())
 }
 
-/// The value that removes a restriction, as it does for a limit.
+/// The option value that removes a restriction such as `--models`. Limit options such as `--rpm` accept the same word.
 const NONE: &str = "none";
 
-/// Returns the request field for the `--allowed-ips` of a team or profile, where `none` or an empty value removes the
-/// list.
+/// Converts the `--allowed-ips` option of a team or profile to an admin API field. `none` or an empty value clears the
+/// list, and an omitted option leaves it unchanged.
 pub(super) fn allowed_ips(entries: Option<Vec<String>>) -> Patch<Vec<String>> {
     match entries.as_deref() {
         Some([only]) if only == NONE || only.is_empty() => Patch::Set(Vec::new()),
@@ -120,7 +120,8 @@ pub(super) fn allowed_ips(entries: Option<Vec<String>>) -> Patch<Vec<String>> {
     }
 }
 
-/// Returns the request field for an option in which `none` removes the setting.
+/// Converts a string option to an admin API field. `none` becomes an empty string, which clears the setting, and an
+/// omitted option leaves it unchanged.
 pub(super) fn clearable(name: Option<String>) -> Patch<String> {
     Patch::set_if_some(name.map(|name| if name == NONE { String::new() } else { name }))
 }

@@ -13,7 +13,8 @@ const QUOTAS_HEADING: &str = "Token and request quotas";
 const QUOTA_OPTIONS: &str = "Budget and quota options";
 const SESSIONS_HEADING: &str = "Agent session limits";
 
-/// The limits to set, with one option per row of [`LIMITS`]. Omitted limits stay unchanged or unset.
+/// The limit options of a command, such as `--rpm`. One option is generated for each entry of [`LIMITS`], and omitted
+/// limits stay unchanged or unset.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Limits {
     values: Vec<(&'static str, u64)>,
@@ -21,7 +22,7 @@ pub(super) struct Limits {
     time_zone: Option<String>,
 }
 
-/// The quotas to set. At least one is required.
+/// The budget and quota options of a command. At least one of them must be given.
 #[derive(Clone, Debug)]
 pub(super) struct Quotas(Limits);
 
@@ -114,10 +115,10 @@ impl Serialize for Quotas {
     }
 }
 
-/// The request field that lists the quotas that only warn.
+/// The name of the admin API field that lists the soft quotas, which trigger a warning instead of blocking requests.
 const SOFT_QUOTAS_FIELD: &str = "soft_quotas";
 
-/// The request field for the time zone in which days start.
+/// The name of the admin API field for the time zone that determines when budgets and quotas reset.
 const TIME_ZONE_FIELD: &str = "time_zone";
 
 fn time_zone_arg() -> Arg {
@@ -134,7 +135,7 @@ fn with_quota_options(command: Command) -> Command {
         .arg(time_zone_arg())
 }
 
-/// Returns the options of one section of the help.
+/// Returns the limit options that appear under `heading` in the help.
 fn options_under(heading: &'static str) -> impl Iterator<Item = Arg> {
     let rows: &'static [LimitRow] = &LIMITS;
     rows.iter().filter(move |row| help_heading(row) == heading).map(move |row| option(row).help_heading(heading))
@@ -163,20 +164,22 @@ fn soft_quotas_arg() -> Arg {
     arg.value_delimiter(',').action(ArgAction::Append).value_parser(soft_quota)
 }
 
-/// Returns a parser that selects a quota by the name of its option.
+/// Returns a clap parser that maps a quota's option name, e.g. `budget-usd`, to its entry in the table of limits.
 pub(super) fn quota() -> impl TypedValueParser<Value = &'static LimitRow> {
     let options = PossibleValuesParser::new(quota_rows().map(|row| row.option));
     options.map(|option| quota_rows().find(|row| row.option == option).expect("it is one of them"))
 }
 
-/// Parses a warn-only quota into its JSON name. `none` yields an empty name.
+/// Parses one value of `--soft`, converting a quota's option name to its admin API field name. Returns an empty string
+/// for `none`.
 fn soft_quota(text: &str) -> Result<&'static str, String> {
     let known = || quota_rows().map(|row| row.option).collect::<Vec<_>>().join(", ");
     let named = quota_rows().find(|row| row.option == text).map(|row| row.name);
     named.or((text == "none").then_some("")).ok_or_else(|| format!("expected `none` or one of: {}", known()))
 }
 
-/// Parses a limit or `none`. Rejects 0, which would read as "allow nothing" but mean "no limit".
+/// Parses a positive limit, or `none`, which is encoded as 0 (no limit). Rejects a literal `0`, because users would
+/// expect it to block all requests.
 fn limit(text: &str) -> Result<u64, String> {
     match count(text) {
         _ if text == "none" => Ok(0),
@@ -199,7 +202,7 @@ pub(super) fn count(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a whole number such as 500, 20k or 2M".to_owned())
 }
 
-/// Parses dollars exactly into nano-USD. `none` means no budget.
+/// Parses an amount in US dollars into nano-USD without rounding. Returns 0, meaning no budget, for `none`.
 pub(super) fn nano_usd(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);

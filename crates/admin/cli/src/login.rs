@@ -24,9 +24,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-/// The file that stores sign-ins, relative to the home directory. Only its owner can read it.
+/// The path of the file that stores `gateway login` sessions, relative to the home directory. Only its owner can read
+/// the file.
 const SIGN_INS_FILE: &str = ".config/tokligence/sign-ins.json";
-/// The sign-in timeout, which leaves the user time to look up a password.
+/// How long `gateway login` waits for the browser sign-in. It is long enough for the user to look up a password.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Debug, Args)]
@@ -86,7 +87,8 @@ impl LoginArgs {
         context.output.show(&LoginReport { user, team, teams, role, ends_at }, render)
     }
 
-    /// Signs the user in with an issuer, and returns the data that the gateway needs to complete the sign-in.
+    /// Runs the browser sign-in at the identity provider's authorization `endpoint`. Returns the authorization code and
+    /// related values that the gateway needs to complete the sign-in.
     async fn browser_sign_in(&self, issuer: &IdentityProvider, endpoint: &str) -> Result<SignInRequest, Failure> {
         let listener = TcpListener::bind(("127.0.0.1", self.port)).await.map_err(Failure::io)?;
         let redirect_uri = format!("http://127.0.0.1:{}/", listener.local_addr().map_err(Failure::io)?.port());
@@ -161,7 +163,8 @@ fn render(report: &LoginReport) -> String {
     format!("Signed in as {user}{team} until {until}. Run `gateway me` to see your limits and usage.{others}")
 }
 
-/// Revokes this machine's sign-in and deletes it. It is deleted even if the gateway is unreachable, because the machine can be shared.
+/// Revokes the `gateway login` session and deletes its key from this machine. The key is deleted even if the gateway is
+/// unreachable, because other people may use the machine.
 pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Output) -> Result<(), Failure> {
     let key = stored_key(endpoints);
     store_sign_in(endpoints, None)?;
@@ -178,7 +181,8 @@ pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Ou
     output.show(&response, |_| "Signed out.".to_owned())
 }
 
-/// Returns the key of the stored sign-in, unless it has expired.
+/// Returns the session key that `gateway login` saved for `endpoints`, or `None` if there is no session or it has
+/// expired.
 pub(super) fn stored_key(endpoints: &Endpoints) -> Option<String> {
     let all = read_sign_ins()?;
     let one = all.get(&endpoints.display())?;
@@ -226,7 +230,8 @@ fn print_message(text: &str) -> Result<(), Failure> {
     writeln!(stderr(), "{text}").map_err(Failure::io)
 }
 
-/// Prompts for the URL to which a browser on another machine was redirected.
+/// Prints the sign-in URL `address` for use in a browser on another machine, and returns the redirect URL that the user
+/// pastes after signing in.
 async fn prompt_redirect_url(address: &str) -> Result<String, Failure> {
     print_message(&format!("Open this URL in a browser and sign in:\n\n{address}\n"))?;
     print_message("You will be redirected to a page that does not load. Paste the URL of that page here:")?;
@@ -237,7 +242,8 @@ async fn prompt_redirect_url(address: &str) -> Result<String, Failure> {
     read.await.map_err(|error| Failure::Rejected(error.to_string()))?.map_err(Failure::io)
 }
 
-/// Returns the target of the first request with an authorization response. Browsers also request images.
+/// Waits for the browser's OAuth redirect to `listener`, and returns its path and query string. Other requests, such as
+/// those for a favicon, are ignored.
 async fn wait_for_callback(listener: &TcpListener) -> Result<String, Failure> {
     const PAGE: &str = "<!doctype html><meta charset=utf-8><title>Tokligence</title><p>You can close this page and \
                         return to the terminal.";

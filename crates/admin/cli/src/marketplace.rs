@@ -164,7 +164,8 @@ impl MarketplaceCommand {
     }
 }
 
-/// Offers a model for sale, and prints a note if this changes a listed offer.
+/// Offers `model` for sale on the marketplace. If it was already listed, prints a note that existing reservations keep
+/// the previous price for a short time.
 async fn publish(
     context: &Context,
     model: &str,
@@ -179,7 +180,7 @@ async fn publish(
     Ok(after)
 }
 
-/// The details of an account to create.
+/// The details for creating or verifying a marketplace account.
 struct NewAccount {
     email: Option<String>,
     name: Option<String>,
@@ -188,7 +189,9 @@ struct NewAccount {
 }
 
 impl NewAccount {
-    /// Asks the cluster to create the account and store its key.
+    /// Requests that the gateway create the marketplace account and store its key, prompting for the emailed
+    /// verification code if needed. `terms` is the accepted version of the terms, and `at` identifies the marketplace
+    /// in the success message.
     async fn create(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
         let verification = |id: &str, code: &str| CreateMarketplaceAccountRequest {
             terms: None,
@@ -227,7 +230,8 @@ impl NewAccount {
     }
 }
 
-/// Shows which data will leave the gateway, and prompts for consent to buying and selling separately.
+/// Runs `gateway marketplace enable`. Shows the terms, which describe the data that will leave the gateway, and prompts
+/// for consent to buying and to selling separately.
 async fn enable(
     context: &Context,
     accepted: Option<String>,

@@ -72,7 +72,7 @@ enum MeCommand {
 }
 
 impl MeArgs {
-    /// Returns the API key to authenticate with.
+    /// Returns the API key from `--key-file`, `--api-key` or `TOKLIGENCE_API_KEY`, or `None` if none of them is set.
     pub(super) fn key(&self) -> Result<Option<String>, Failure> {
         let Some(path) = &self.key_file else { return Ok(self.api_key.clone()) };
         let key = std::fs::read_to_string(path);

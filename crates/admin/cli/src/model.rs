@@ -229,7 +229,8 @@ fn setting(text: &str) -> Result<(String, Value), String> {
 }
 
 impl UpstreamArgs {
-    /// Converts the options to a table with the keys of the configuration file.
+    /// Converts these options to model settings, using the key names of the configuration file. `owner` is the name of
+    /// the model or target, shown when prompting for the provider API key.
     pub(super) fn table(self, owner: &str) -> Result<JsonObject, Failure> {
         let mut table: JsonObject = self.settings.into_iter().collect();
         let dialect = self.api_format.and_then(|dialect| dialect.to_possible_value());
@@ -330,7 +331,8 @@ struct ModelWithPrice {
 }
 
 impl ModelArgs {
-    /// Returns the price, if one was given.
+    /// Returns the price from the `--input-price`, `--output-price` and `--cached-input-price` options, or `None` if no
+    /// price was given.
     fn price(&self) -> Option<PriceInput> {
         Some(PriceInput {
             input_nano_usd_per_1k: Some(self.input_price?),
@@ -383,7 +385,8 @@ impl ModelArgs {
     }
 }
 
-/// Reports that a model was saved but the request that sets its price failed.
+/// Extends `failure` to explain that the model was saved but setting its price failed, and adds the command that sets
+/// the price.
 fn price_step_failed(failure: Failure, model: &str, is_new: bool) -> Failure {
     let saved = if is_new { "created" } else { "updated" };
     let outcome = if matches!(failure, Failure::OutcomeUnknown(_)) { "may not have been" } else { "was not" };
@@ -394,7 +397,7 @@ fn price_step_failed(failure: Failure, model: &str, is_new: bool) -> Failure {
         ))
 }
 
-/// Changes a model and returns its new state.
+/// Sends the request that creates or updates `model`, and returns the model's resulting details.
 async fn save(context: &Context, model: &str, body: &SetModelRequest) -> Result<Response<ModelDetails>, Failure> {
     let client = context.client.with_min_timeout(TEST_TIMEOUT);
     let saved = client.call(definitions::SET.with_body(body).at(model)).await;
@@ -412,7 +415,7 @@ async fn save(context: &Context, model: &str, body: &SetModelRequest) -> Result<
     }
 }
 
-/// Changes a model and prints its new state.
+/// Creates or updates `model` and prints its resulting details.
 pub(super) async fn put(context: &Context, model: &str, body: &SetModelRequest) -> Result<(), Failure> {
     let details = save(context, model, body).await?;
     context.output.show(&details, |details| render_model(details, Vec::new()))

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::io::Write;
 
-/// A writer of results to standard output.
+/// Prints command results to standard output, as tables or as JSON.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Output {
     format: Format,
@@ -33,7 +33,8 @@ impl Output {
         self.line(&text)
     }
 
-    /// Prints the notes of a response, which flag applied changes that may be mistakes.
+    /// Prints the `notes` of an admin API response, which warn that an applied change may be a mistake. Prints nothing
+    /// with `--output json`.
     pub(super) fn print_notes(&self, notes: &[String]) -> Result<(), Failure> {
         notes.iter().try_for_each(|note| self.progress(&format!("Note: {}", sanitize(note))))
     }
@@ -109,7 +110,8 @@ pub(super) fn wall_us(timestamp: &str) -> Option<u64> {
     u64::try_from(timestamp.parse::<jiff::Timestamp>().ok()?.as_microsecond()).ok()
 }
 
-/// Formats an RFC 3339 timestamp for display. Other text is unchanged.
+/// Formats an RFC 3339 timestamp for display. Text that is not a timestamp is returned as is, with control characters
+/// replaced.
 pub(super) fn time_text(timestamp: &str) -> String {
     wall_us(timestamp).map_or_else(|| sanitize(timestamp), base::format::time)
 }

@@ -175,7 +175,7 @@ pub(super) fn show(pools: &[ModelLimits]) -> String {
     )
 }
 
-/// Returns a table with one row for each limit.
+/// Formats the limits of the given models as a table, with one row per limit that shows its value and where it was set.
 pub(super) fn limit_table(pools: &[ModelLimits]) -> String {
     let rows = pools.iter().flat_map(|pool| {
         describe_limits(pool).into_iter().map(|[limit, value, source]| [pool.model.clone(), limit, value, source])
@@ -188,7 +188,8 @@ pub(super) fn limit_table(pools: &[ModelLimits]) -> String {
     }
 }
 
-/// Returns the name, the value and the source of each limit that is set or was removed.
+/// Returns a `[name, value, source]` row for each model limit that is set or was explicitly removed. The source is
+/// where the limit was configured, e.g. the config file.
 pub(super) fn describe_limits(pool: &ModelLimits) -> Vec<[String; 3]> {
     let limits = &pool.limits;
     let rate = |per_sec: Option<u64>, per_min: Option<u64>, burst: Option<u64>| {
@@ -215,7 +216,8 @@ pub(super) fn describe_limits(pool: &ModelLimits) -> Vec<[String; 3]> {
     rows.collect()
 }
 
-/// Returns the display name of a limit's source.
+/// Converts the admin API's name for where a limit was set, e.g. `time_rule`, to the label that users see, e.g.
+/// `schedule`.
 fn source_label(source: &str) -> &str {
     match source {
         "file" => "config file",
@@ -225,7 +227,7 @@ fn source_label(source: &str) -> &str {
     }
 }
 
-/// Returns a pool's limits for one table cell.
+/// Summarizes a model's request, token and concurrency limits on one line, for a table cell.
 pub(super) fn summary(pool: &ModelLimits) -> String {
     let limits = &pool.limits;
     let all = [
@@ -238,7 +240,8 @@ pub(super) fn summary(pool: &ModelLimits) -> String {
     if set.is_empty() { "-".to_owned() } else { set.join("; ") }
 }
 
-/// Returns the source that all limits of a pool share, or else the source of each.
+/// Formats where a model's limits were configured, e.g. `config file`. If the limits come from different places, lists
+/// the source of each limit.
 pub(super) fn sources(pool: &ModelLimits) -> String {
     let Some(first) = pool.sources.values().next() else { return "-".to_owned() };
     if pool.sources.values().all(|source| source == first) {
@@ -258,7 +261,8 @@ fn tokens(limits: &ModelLimitValues) -> String {
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
 
-/// Formats the limits that the pool's provider reports.
+/// Formats the rate limits that a model's provider reports, and how long requests to the provider are paused, if they
+/// are.
 fn provider(pool: &ModelLimits) -> String {
     let rests =
         pool.provider_rests_ms.map(|rest| format!("paused for {}", format::duration(rest.saturating_mul(1_000))));
@@ -272,7 +276,8 @@ fn provider(pool: &ModelLimits) -> String {
     if parts.is_empty() { "-".to_owned() } else { parts.join("; ") }
 }
 
-/// Lists the limits that schedules affect. The API keeps the released term "time rule".
+/// Formats which of a model's limits are set by which schedule. The admin API calls a schedule a "time rule" for
+/// compatibility, so that term is replaced.
 fn scheduled_limits(pool: &ModelLimits) -> String {
     let set_by =
         pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));

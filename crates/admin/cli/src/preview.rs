@@ -14,10 +14,11 @@ use base::format::{money, plural};
 use clap::{Args, Parser};
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of keys in the table.
+/// The maximum number of API keys listed in the preview table.
 const LINES_MAX: usize = 20;
 
-/// The commands that can be previewed, by their current names.
+/// The commands that `gateway preview` supports. Only canonical names are listed, because aliases are resolved before
+/// the lookup.
 const SUPPORTED_COMMANDS: [&str; 9] = [
     "model limits update",
     "model limits delete",
@@ -45,7 +46,7 @@ pub(super) struct PreviewArgs {
     time: TimeRangeArgs,
 }
 
-/// The JSON output: the response, and the commands that were previewed.
+/// The JSON output of `gateway preview`: the previewed commands and the gateway's response.
 #[derive(Serialize)]
 struct PreviewOutput {
     commands: Vec<String>,
@@ -67,7 +68,7 @@ impl PreviewArgs {
     }
 }
 
-/// Returns the request that a command would send.
+/// Parses the command line `typed` and returns the admin API change that it would make, without applying the change.
 async fn change(context: &Context, typed: &str) -> Result<PreviewChange, Failure> {
     let unclosed = || Failure::Usage(format!("The command `{typed}` has an unclosed quotation mark."));
     let words = shlex::split(typed).ok_or_else(unclosed)?;

@@ -87,7 +87,9 @@ pub(super) async fn current(context: &Context, model: &str) -> Result<String, Fa
     })
 }
 
-/// Returns the newest stored price that has started, or else the first undated one: configured, then built in.
+/// Returns the price that applies to `model` at `now_us`: the price with the latest start date that has passed. If
+/// there is none, returns the first price without a start date, so a configured price takes precedence over a built-in
+/// one.
 fn active_price<'a>(prices: &'a [ModelPrice], model: &str, now_us: u64) -> Option<&'a ModelPrice> {
     let mut prices = prices.iter().filter(|price| price.model == model);
     let dated = prices.clone().filter_map(|price| Some((super::output::wall_us(price.from.as_deref()?)?, price)));
@@ -126,7 +128,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 struct SetOutput {
     #[serde(flatten)]
     result: Response<SetPriceResult>,
-    /// The completed correction of past costs.
+    /// The result of recalculating past costs, if the new price starts in the past and the recalculation has finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     corrected: Option<Response<PriceCorrection>>,
 }

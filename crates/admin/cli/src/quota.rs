@@ -110,7 +110,7 @@ impl QuotaCommand {
     }
 }
 
-/// Parses a signed quota adjustment into tokens or nano-USD.
+/// Parses the signed amount of `--by` into the unit of `quota`: nano-USD for a budget, otherwise tokens or requests.
 fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
     let (sign, size) = by.strip_prefix('-').map_or((1, by), |size| (-1, size));
     let size = if quota.is_money() { nano_usd(size).ok().filter(|size| *size > 0) } else { size.parse().ok() };
@@ -135,7 +135,8 @@ fn entry_rows(entry: &QuotaListEntry) -> impl Iterator<Item = [String; 9]> {
     statuses.map(|status| row(&entry.scope, entry.name.as_deref(), status))
 }
 
-/// Formats one quota. The scope is shown by name if the name is known.
+/// Formats the status of one quota as a table row. The API key, user or team that it applies to is shown by `name` if
+/// that is known, otherwise by `scope`.
 fn row(scope: &str, name: Option<&str>, status: &QuotaStatus) -> [String; 9] {
     let format_amount = |value: u64| amount(&status.quota, &value.into());
     let models = status.models.as_ref().map(|models| format!(" for {}", list_cell(models)));

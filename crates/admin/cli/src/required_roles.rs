@@ -7,7 +7,8 @@ use store::identity::Role;
 const NO_ROLE_NOTE: &str = "No role is required to run this command.";
 const DISK_ACCESS_NOTE: &str = "Requires direct access to the node's data directory or database.";
 
-/// Each command with the most privileged route that it calls. The longest matching command prefix applies.
+/// Maps each CLI command to the most privileged admin route that it calls, or to a help note if the command needs no
+/// role. A command uses the entry with the longest matching prefix.
 const ROUTES: &[(&str, &str)] = &[
     ("key", "post /keys"),
     ("key list", "get /keys"),

@@ -72,7 +72,7 @@ impl SessionCommand {
     }
 }
 
-/// Fetches all sessions, oldest first.
+/// Fetches all agent sessions, or only the sessions of the API key `key`, oldest first.
 async fn list(context: &Context, key: Option<String>) -> Result<Vec<Response<AgentSession>>, Failure> {
     let mut all = context.client.list(sessions::LIST.with_query(&ListSessionsQuery { key, after: None })).await?;
     all.sort_by(|one, other| value(&one.began_at).cmp(&value(&other.began_at)));

@@ -22,7 +22,8 @@ pub(super) struct Sheet {
     pub(super) rows: Vec<(u64, Vec<String>)>,
 }
 
-/// Reads a file whose header contains `column`.
+/// Reads a table from a CSV or spreadsheet file. The first row that contains the column name `column` is used as the
+/// header.
 ///
 /// # Errors
 ///
@@ -33,7 +34,7 @@ pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
     })
 }
 
-/// Like [`read`], but for a column of free text.
+/// Reads a table like [`read`], but for files in which `column` contains free text that may include commas.
 ///
 /// If that column is the only one, the header does not reveal the separator, and a comma may be part of the text.
 pub(super) fn read_free_text(file: &Path, column: &str) -> Result<Sheet, Failure> {
@@ -122,7 +123,8 @@ fn parse_delimited(text: &str, separator: u8, column: &str) -> Option<Result<She
     head.map(|head| Ok(Sheet { header: head, rows }))
 }
 
-/// Returns the column names if the row is the header, meaning that it contains `column`.
+/// Returns the normalized column names if `cells` is the header row, which is recognized by containing `column`.
+/// Returns `None` for any other row, and an error if two columns have the same name.
 fn parse_header<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Result<Vec<String>, String>> {
     let names: Vec<String> = cells.map(normalize_column).collect();
     if !names.iter().any(|name| name == column) {
@@ -168,7 +170,7 @@ pub(super) fn is_total_label(name: &str) -> bool {
     TOTAL_LABELS.contains(&word.as_str())
 }
 
-/// Normalizes a column name to the form used in [`Sheet::header`].
+/// Normalizes a column name to lowercase with underscores instead of spaces, as in [`Sheet::header`].
 pub(super) fn normalize_column(cell: &str) -> String {
     let name = cell.to_lowercase().split_whitespace().collect::<Vec<_>>().join("_");
     // Address books use these spellings.
@@ -200,8 +202,8 @@ pub(super) fn strip_thousands(cell: &str, decimal: Option<char>) -> String {
     }
 }
 
-/// Parses a whole number, including spreadsheet forms such as `5.0` and `10 000`. Three digits after a period may be a
-/// thousands group, so they are not treated as decimals.
+/// Parses a whole number, including spreadsheet forms such as `5.0` and `10 000`. Returns `None` for `5.000`, which
+/// could mean either 5 or 5000.
 pub(super) fn parse_integer(cell: &str) -> Option<u64> {
     let groups: Vec<&str> = cell.split([' ', '\u{202f}']).collect();
     let joined = groups.concat();
@@ -210,7 +212,8 @@ pub(super) fn parse_integer(cell: &str) -> Option<u64> {
     digits.unwrap_or(cell).parse().ok()
 }
 
-/// Returns whether a number has groups of three digits after commas or periods, like thousands groups.
+/// Returns whether `cell` looks like a number with thousands separators, e.g. `1,234` or `1.234.567`: every comma or
+/// period is followed by exactly three digits.
 pub(super) fn has_thousands(cell: &str) -> bool {
     let mut groups = cell.split([',', '.']);
     let is_number = |group: &str| !group.is_empty() && group.bytes().all(|byte| byte.is_ascii_digit());

@@ -10,7 +10,7 @@ use base::format::plural;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// The number of models that fit on the screen.
+/// The maximum number of models that `gateway status` lists, so that its output fits on one screen.
 const MODELS_MAX: usize = 15;
 
 #[derive(Debug, Serialize)]
@@ -26,7 +26,7 @@ struct Status {
 
 #[derive(Debug, Serialize)]
 struct Cluster {
-    /// `healthy`, `degraded` or `no_quorum`.
+    /// The cluster's health: `healthy`, `degraded` or `no_quorum`.
     state: &'static str,
     nodes: usize,
     nodes_up: usize,
@@ -36,14 +36,16 @@ struct Cluster {
 #[derive(Debug, Serialize)]
 struct Model {
     name: String,
-    /// `available`, `degraded` or `unavailable`, according to the circuit breakers of the model's own targets.
+    /// The model's health: `available` if the circuit breakers of all its targets are closed, `unavailable` if none
+    /// are, and otherwise `degraded`. Fallback models are not considered.
     state: &'static str,
     targets: usize,
     targets_available: usize,
     fallback: Vec<String>,
 }
 
-/// Prints the summary. It succeeds whenever the gateway responds; `gateway doctor` is the check for scripts.
+/// Runs `gateway status`. Succeeds whenever the gateway responds, even if it is unhealthy, so scripts should use
+/// `gateway doctor` for health checks.
 pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let cluster = cluster::status(context).await?;
     let models = context.client.call(definitions::LIST.request()).await?.into_inner().models;

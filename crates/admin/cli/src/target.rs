@@ -214,7 +214,8 @@ impl TargetKeyCommand {
     }
 }
 
-/// Reads a key from a file or standard input. Keys are never arguments, which all users of the machine can see.
+/// Reads the provider API key for `target` from `file`, or from standard input if there is no file. The key is never a
+/// command-line argument, because other users of the machine can see those.
 pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Failure> {
     let mut text = String::new();
     match file {

@@ -23,7 +23,7 @@ pub(super) struct TimeRangeArgs {
 }
 
 impl TimeRangeArgs {
-    /// Returns the time range as request fields.
+    /// Converts the `--last`, `--from` and `--to` options to the admin API's time range.
     pub(super) fn fields(&self) -> admin_api::TimeRange {
         let last_s = self.last.map(|last| last.as_secs());
         admin_api::TimeRange { last_s, from: self.from.clone(), to: self.to.clone() }
@@ -53,7 +53,7 @@ pub(super) fn format_range(from: &str, to: &str) -> String {
     format!("From {} to {}", time_text(from), time_text(to))
 }
 
-/// Formats microseconds for a table cell.
+/// Formats a duration in microseconds as human-readable text for a table cell.
 pub(super) fn span(us: u64) -> String {
     base::format::duration(us)
 }

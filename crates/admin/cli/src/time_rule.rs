@@ -54,7 +54,8 @@ pub(super) struct SetArgs {
     set: Vec<(String, String, Value)>,
 }
 
-/// Parses `SCOPE.SETTING=VALUE`. A model name in the scope can contain dots.
+/// Parses `SCOPE.SETTING=VALUE` into `(scope, setting, value)`. Splits at the last dot before the `=`, because a model
+/// name in the scope can contain dots.
 fn setting(text: &str) -> Result<(String, String, Value), String> {
     let invalid = || "expected SCOPE.SETTING=VALUE, e.g. gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
     let (path, value) = text.rsplit_once('=').ok_or_else(invalid)?;
@@ -115,7 +116,7 @@ impl TimeRuleCommand {
     }
 }
 
-/// Fetches all schedules, each with its original JSON.
+/// Fetches all schedules. Each keeps the gateway's original JSON, which `--output json` prints.
 async fn list(context: &Context) -> Result<Vec<Response<Schedule>>, Failure> {
     let list = context.client.call(schedules::LIST.request()).await?;
     serde_json::from_value(list.json()["time_rules"].clone()).map_err(|error| Failure::unexpected_response(&error))
@@ -147,7 +148,7 @@ fn render_upcoming(rules: &[Response<Schedule>]) -> String {
     table(&["TIME", "SCHEDULE", "EVENT", "SETTINGS"], rows)
 }
 
-/// Returns the display name of a schedule's next event.
+/// Converts the admin API's name for a schedule event to the word that users see: `begins` becomes `starts`.
 fn event(name: &str) -> &str {
     if name == "begins" { "starts" } else { name }
 }

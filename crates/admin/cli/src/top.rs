@@ -30,23 +30,25 @@ pub(super) struct TopArgs {
     every: Duration,
 }
 
-/// One snapshot of the overview.
+/// The cluster state that `gateway top` displays in one refresh.
 #[derive(Debug, Serialize)]
 struct Overview {
     cluster: Response<ClusterStatus>,
-    /// The state that each configured endpoint reports about itself.
+    /// The state of each node given in `--endpoint`, as read from that node's metrics.
     endpoints: Vec<Endpoint>,
-    /// The used fraction of each limit, from 0 to 1, by model and then by dimension.
+    /// The fraction of each model limit that is in use, from 0 to 1. Keyed by model name and then by limit type, e.g.
+    /// `tokens`, `requests` or `concurrent`.
     utilization: BTreeMap<String, BTreeMap<String, f64>>,
     /// The number of queued requests by priority, summed over all endpoints.
     waiting: BTreeMap<u64, u64>,
     /// The circuit breaker state by target: 0 is closed, 1 is open and 2 is half-open.
     circuits: BTreeMap<String, f64>,
-    /// The keys that currently use model capacity, and the keys with the most rejections in the last few minutes.
+    /// Each node's report of the API keys that have running or queued requests, and the keys with the most rejections
+    /// in the last few minutes.
     activity: Vec<Response<Activity>>,
 }
 
-/// The state of one endpoint.
+/// The load and health of one gateway node, as read from its metrics.
 #[derive(Debug, Serialize)]
 struct Endpoint {
     url: String,

@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use store::usage::GroupBy;
 
-/// The headings of a table of usage totals, and the fields that they show.
+/// The columns of a table of usage totals, as `(heading, JSON field name)` pairs.
 pub(super) const TOTAL_COLUMNS: [(&str, &str); 8] = [
     ("REQUESTS", "calls"),
     ("TOKENS", "charged_tokens"),
@@ -34,7 +34,7 @@ pub(super) const TOTAL_COLUMNS: [(&str, &str); 8] = [
     ("UNREACHABLE", "unreachable"),
 ];
 
-/// The polling interval.
+/// The interval at which `gateway usage verify` repeats its check while usage records are still being written.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Subcommand)]
@@ -150,7 +150,7 @@ pub(super) struct UsageFilterArgs {
 }
 
 impl UsageFilterArgs {
-    /// Returns the name of the first filter that is set.
+    /// Returns the name of the first filter option that was given, e.g. `team`, for use in an error message.
     fn first_name(&self) -> Option<&'static str> {
         let filters = [
             ("key", self.key.is_some()),
@@ -255,7 +255,8 @@ async fn export(
     save_export(response, out, workbook_path).await
 }
 
-/// Streams an export to `out` or to standard output. A workbook is converted from a temporary CSV file.
+/// Streams a usage export to the file `out` or to standard output. If `workbook_path` is set, the CSV data goes to a
+/// temporary file instead and is then converted to an Excel workbook at that path.
 async fn save_export(
     mut response: reqwest::Response,
     out: Option<PathBuf>,
@@ -310,7 +311,8 @@ async fn close(context: &Context, month: String) -> Result<(), Failure> {
         .show(&closed, |closed| format!("Closed all months through {}.", text_cell(closed.closed_through.as_deref())))
 }
 
-/// Prints the attempts of a request. Its usage records are written within a second of its completion.
+/// Prints the usage record of each upstream attempt of the request `id`. The records are available within a second
+/// after the request completes.
 async fn show(context: &Context, id: &str) -> Result<(), Failure> {
     let id = id.trim();
     let found = context.client.call(usage::GET_REQUEST.request().at(id)).await;
@@ -366,12 +368,13 @@ fn attempt_cells(record: &UsageRecord) -> [String; 12] {
     ]
 }
 
-/// Converts a write error to a failure. A broken pipe, as with `| head`, is not an error.
+/// Returns `Ok` if `error` is a broken pipe, e.g. from `| head`, and converts any other write error to a `Failure`.
 fn ignore_broken_pipe(error: std::io::Error) -> Result<(), Failure> {
     if error.kind() == std::io::ErrorKind::BrokenPipe { Ok(()) } else { Err(Failure::io(error)) }
 }
 
-/// Polls until the usage records match the ledger or `wait` elapses.
+/// Runs `gateway usage verify`. Polls until the usage records match the cluster's budget and quota counters or `wait`
+/// elapses, then prints the result.
 async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
     let polling = async {
         loop {

@@ -259,7 +259,7 @@ async fn show(context: &Context, request: Request<User>) -> Result<(), Failure> 
     print_details(context, &user, &user.notes)
 }
 
-/// Prints all fields of a user or team, followed by its notes.
+/// Prints all fields of a user or team, followed by the `notes` that the gateway returned about it.
 fn print_details<T>(context: &Context, owner: &Response<T>, notes: &[String]) -> Result<(), Failure> {
     context.output.show(owner, |owner| render_fields(owner.json()))?;
     context.output.print_notes(notes)
@@ -271,7 +271,8 @@ async fn suspend(context: &Context, user: &str, suspended: bool) -> Result<(), F
     send_suspension(context, users::UPDATE.with_body(&body).at(user), &format!("user \"{user}\""), suspended).await
 }
 
-/// Prints which keys are revoked with a user and which stay active, if the gateway can report them.
+/// Prints which API keys will be revoked when `user` is deleted, and which team keys will stay active. Prints nothing
+/// if the gateway cannot list the keys.
 async fn print_affected_keys(context: &Context, user: &str) -> Result<(), Failure> {
     let Ok(affected) = context.client.call(users::LIST_KEYS.request().at(user)).await else { return Ok(()) };
     for (keys, title) in [

@@ -29,8 +29,8 @@ pub(super) struct WhyArgs {
 }
 
 impl WhyArgs {
-    /// Queries as an admin or team lead. If the caller is neither, or `is_own` is set, queries the caller's own
-    /// requests.
+    /// Runs `gateway why` through the admin route, which requires an admin or team lead. If `is_own` is set or access
+    /// is denied, uses the route that explains only the caller's own requests.
     pub(super) async fn run(self, context: &Context, is_own: bool) -> Result<(), Failure> {
         let text = self.words.join(" ");
         let (own_query, admin_query) = if text.contains("req_") {

@@ -18,17 +18,20 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 use tower::ServiceExt;
 
-/// The maximum time that a page waits for an admin route before it shows the last known data. The slowest routes open a database connection
-/// and run a few queries: about 2 s at the largest supported distance (100 ms). A database outage is reported much sooner.
+/// How long a page waits for an admin route before it falls back to cached data. The slowest routes open a database
+/// connection and run a few queries, which takes about 2 s at the maximum supported network latency (100 ms). A
+/// database outage returns an error much sooner.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that a page waits for usage totals.
 const TOTALS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of responses that are cached for database outages. `CACHED_BYTES_MAX` limits the size of each.
+/// The maximum number of admin API responses that are cached so that pages can still show data during a database
+/// outage. `CACHED_BYTES_MAX` limits the size of each response.
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(100).unwrap();
 const CACHED_BYTES_MAX: usize = 512 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// The last response that each administrator received, by key and request path.
+/// The most recent admin API responses, which pages show when fresh data is unavailable. Maps `(bearer token, request
+/// URI)` to `(fetch time in Unix microseconds, response body)`.
 #[derive(Debug)]
 pub(crate) struct FallbackCache(Mutex<LruCache<(String, String), (u64, Bytes)>>);
 
@@ -93,9 +96,10 @@ pub(crate) struct Admin {
     routes: Router,
     cache: std::sync::Arc<FallbackCache>,
     bearer: String,
-    /// The request's origin, under which rejected sign-ins are recorded.
+    /// Information about the client that sent the console request. It is forwarded to the admin routes, which record
+    /// rejected sign-ins under that client.
     caller: Caller,
-    /// The messages about data that could not be fetched.
+    /// Messages to show on the page about data that could not be fetched or is out of date.
     notices: Mutex<Vec<String>>,
     is_signed_out: Mutex<bool>,
 }
@@ -124,7 +128,8 @@ impl Admin {
         }
     }
 
-    /// Calls an endpoint, without a timeout or a fallback to the last known data.
+    /// Calls an admin API endpoint and parses its response. Unlike [`Self::fetch`], applies no timeout and never falls
+    /// back to cached data.
     pub(crate) async fn call<R: DeserializeOwned>(&self, request: Request<R>) -> Result<R, ConsoleError> {
         let method = request.operation.method.to_uppercase().parse().expect("endpoints have valid methods");
         let uri = request_uri(&request);
@@ -132,7 +137,8 @@ impl Admin {
         parse(&self.fetch_bytes(method, &uri, body).await?)
     }
 
-    /// Sends the fields of a form to the route that the form specifies.
+    /// Sends the JSON `body` of a submitted form to the API route at `path`, which is relative to the API prefix, and
+    /// parses the response.
     pub(crate) async fn forward_form<R: DeserializeOwned>(
         &self,
         method: Method,
@@ -155,8 +161,8 @@ impl Admin {
         body.map_err(|error| ConsoleError::invalid(format!("The response was interrupted: {error}.")))
     }
 
-    /// Reads from a `GET` endpoint. If this node cannot serve the data now, returns the last known data and adds a
-    /// notice to [`Self::notices`].
+    /// Calls a `GET` endpoint of the admin API. After a timeout or server error, returns the last cached response, if
+    /// there is one, and adds a message to [`Self::notices`].
     pub(crate) async fn fetch<R: DeserializeOwned>(&self, request: Request<R>) -> Result<R, ConsoleError> {
         debug_assert_eq!(request.operation.method, "get");
         let timeout = if request.operation == usage_summary::GET.operation { TOTALS_TIMEOUT } else { ROUTE_TIMEOUT };
@@ -206,12 +212,13 @@ impl Admin {
         }
     }
 
-    /// Returns the messages about data that could not be fetched.
+    /// Returns the messages to show on the page about data that could not be fetched or is out of date.
     pub(crate) fn notices(&self) -> Vec<String> {
         self.notices.lock().clone()
     }
 
-    /// Returns whether the key was rejected because it was revoked or rotated.
+    /// Returns whether an admin route responded with 401 while fetching data, e.g. because the session's key was
+    /// revoked or rotated.
     pub(crate) fn is_signed_out(&self) -> bool {
         *self.is_signed_out.lock()
     }

@@ -41,7 +41,8 @@ fn describe_fields(detail: &Value, before: &Value) -> String {
     parts.join(", ")
 }
 
-/// Returns the label and the formatted value of a numeric field.
+/// Formats the numeric field `name` of an audit event as `(label, value)`. The field's name determines whether `signed`
+/// is shown as a time, a price, money or a count.
 fn format_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
     let sign = if signed < 0 { "-" } else { "" };
     let number = signed.unsigned_abs();

@@ -21,7 +21,7 @@ pub(crate) fn gauge(used: u64, reserved: u64, limit: u64) -> Markup {
     }
 }
 
-/// Renders a horizontal bar, scaled relative to the longest bar.
+/// Renders a horizontal bar whose length is `part` as a fraction of `longest`, the largest value in the chart.
 pub(crate) fn bar(part: u64, longest: u64) -> Markup {
     let width = if longest == 0 { 0.0 } else { part as f64 * 100.0 / longest as f64 };
     html! {
@@ -35,14 +35,14 @@ pub(crate) fn bar(part: u64, longest: u64) -> Markup {
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) size: u64,
-    /// The formatted value of `size`.
+    /// The column's value (`size`), formatted for display.
     pub(crate) formatted_size: String,
     /// The URL that the column links to.
     pub(crate) url: String,
 }
 
-/// Renders columns in chronological order. The chart is hidden from screen readers, because an adjacent table has the
-/// same data.
+/// Renders a column chart of `all`, which must be in chronological order. The chart is hidden from screen readers,
+/// because an adjacent table has the same data.
 pub(crate) fn columns(all: &[Column]) -> Markup {
     let (Some(first), Some(last)) = (all.first(), all.last()) else { return html! {} };
     let Some(highest) = all.iter().filter(|one| one.size > 0).max_by_key(|one| one.size) else { return html! {} };

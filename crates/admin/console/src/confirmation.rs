@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use store::format::rfc3339;
 
 const HOUR_US: u64 = 3_600_000_000;
-/// The maximum number of a team's or user's keys that a prompt lists.
+/// The maximum number of API keys that a confirmation prompt lists as the busiest.
 const LISTED_MAX: usize = 20;
 
 /// Fetches the usage totals of the last hour, grouped by `by`.
@@ -29,14 +29,16 @@ async fn recent_totals(admin: &Admin, by: &str, filter: UsageFilter) -> Option<V
     Some(admin.get(usage_summary::GET.with_query(&query)).await?.sums)
 }
 
-/// Returns the number of requests in the last hour for a key, user, team or model, or `None` if it is unavailable.
+/// Returns the number of requests in the last hour for one API key, user, team or model, or `None` if usage data is
+/// unavailable. `by` is the entity type, e.g. `team`, and `id` is its ID or name.
 pub(crate) async fn recent_requests(admin: &Admin, by: &str, id: &str) -> Option<u64> {
     let groups = recent_totals(admin, by, UsageFilter::default()).await?;
     let is_match = |group: &&UsageGroup| group.of.iter().chain(group.name.value()).any(|name| name == id);
     Some(groups.iter().find(is_match).map_or(0, |group| group.totals.calls))
 }
 
-/// Returns the confirmation prompt for a call, if it needs one.
+/// Returns the warning that the user must confirm before the console sends this admin API request, or `None` if the
+/// request needs no confirmation.
 pub(crate) async fn prompt_for(
     admin: &Admin,
     method: &Method,
@@ -178,7 +180,8 @@ async fn price_prompt(admin: &Admin, path: &str, body: &Map<String, Value>) -> O
     })
 }
 
-/// Describes which keys stop working when a user is deleted, and which keep working.
+/// Returns a message that lists the API keys that will stop working when the user `id` is deleted, and the team keys
+/// that will keep working. The message is empty if the keys cannot be fetched.
 async fn keys(admin: &Admin, id: &str) -> String {
     let Ok(keys) = admin.fetch(users::LIST_KEYS.request().at(id)).await else { return String::new() };
     let [revoked, kept] =
@@ -186,7 +189,8 @@ async fn keys(admin: &Admin, id: &str) -> String {
     format!(" Keys that will stop working: {revoked}. Team keys that will keep working: {kept}.")
 }
 
-/// Returns whether a change adds a limit or lowers an existing limit.
+/// Returns whether the request `body` sets a limit that is lower than its current value in `limits`, or that is
+/// currently unset.
 fn is_lowered(limits: &Limits, body: &Map<String, Value>) -> bool {
     Limits::NAMES.iter().any(|name| {
         let current = limits.get(name).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
@@ -194,7 +198,8 @@ fn is_lowered(limits: &Limits, body: &Map<String, Value>) -> bool {
     })
 }
 
-/// Describes the busiest keys of a user or team.
+/// Lists the API keys of a user or team that made the most requests in the last hour, as a suffix for a confirmation
+/// prompt. Returns an empty string if `kind` is a key.
 async fn describe_top_keys(admin: &Admin, kind: TenantKind, id: &str) -> String {
     let filter = match kind {
         TenantKind::Key => return String::new(),

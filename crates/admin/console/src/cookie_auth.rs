@@ -25,7 +25,8 @@ const USER_ROLE: &str = "gateway_user";
 const SESSION_TTL_S: u64 = 12 * 3_600;
 /// The lifetime of a sign-in link, in seconds.
 const LINK_TTL_S: u64 = 3_600;
-/// The largest sign-in form. It needs no credential, and holds only a key or token and a URL.
+/// The maximum size of the sign-in form. The limit is small because unauthenticated clients can submit the form, and it
+/// contains only a key or token and a URL.
 const SIGN_IN_FORM_BYTES_MAX: usize = 64 << 10;
 
 /// The encryption keys for session cookies and sign-in links. The keys differ, so that neither can be used as the
@@ -42,13 +43,15 @@ pub fn link(address: SocketAddr, admin_key: &str) -> String {
     format!("http://{address}/console/enter/{ticket}")
 }
 
-/// Returns a ticket's content: its expiry, a key, the role that selects the pages to offer, and a value that makes the session unique.
+/// Builds the plaintext of a session cookie or sign-in link that is valid for `seconds`. It contains the expiration
+/// time, the bearer key, the role that determines which pages are shown, and a random value that makes the session
+/// unique.
 fn ticket_text(bearer: &str, role: Option<&str>, seconds: u64) -> String {
     let until_s = wall_us() / 1_000_000 + seconds;
     format!("{until_s} {bearer} {} {}", role.unwrap_or_default(), random())
 }
 
-/// Returns 32 random bytes in a form that fits into a URL.
+/// Returns 32 random bytes, encoded as URL-safe Base64.
 pub(crate) fn random() -> String {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).expect("the system gives randomness, as it did at the start");
@@ -103,7 +106,7 @@ impl CookieAuth {
     }
 }
 
-/// The credentials in a valid cookie or sign-in link.
+/// The decrypted contents of a valid session cookie or sign-in link.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionTicket {
     pub(crate) bearer: String,
@@ -112,7 +115,8 @@ pub(crate) struct SessionTicket {
     pub(crate) session: ConsoleSession,
 }
 
-/// Returns whether the browser uses HTTPS. `Origin` has the scheme that the browser sees, regardless of proxies.
+/// Returns whether the browser connected over HTTPS. Uses the `Origin` header, which has the browser's scheme even if a
+/// proxy terminates TLS.
 fn is_https(headers: &HeaderMap) -> bool {
     headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"))
 }
@@ -219,7 +223,8 @@ pub(crate) async fn sign_in(
     }
 }
 
-/// Revokes the session on all nodes. If that fails, the cookie stays, so that the user can retry.
+/// Signs the user out by revoking the console session on all nodes and clearing the cookie. If revocation fails, the
+/// cookie is kept so that the user can retry.
 pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -> Response {
     if let Some((admin, _)) = console.admin(&request)
         && let Err(ConsoleError { status, message }) = admin.call(sign_in::SIGN_OUT.request()).await

@@ -6,7 +6,8 @@ use crate::layout::table;
 use admin_api::diagnostics::explanations::{AttemptAmounts, AttemptExplanation, LimitShare, RequestExplanation};
 use maud::{Markup, html};
 
-/// Renders the three-sentence summary of a decision, followed by its details.
+/// Renders the explanation of why a request was served, queued or rejected: a three-sentence summary, followed by the
+/// details.
 pub(crate) fn render(request: &RequestExplanation) -> Markup {
     let holders = request.held_by.as_deref().unwrap_or_default();
     let served_first = request.went_first.as_deref().unwrap_or_default();
@@ -72,7 +73,8 @@ fn shares(shares: &[LimitShare]) -> Markup {
     table(&["Key", "Requests", "Share of the limit"], true, &shares.iter().map(row).collect::<Vec<_>>(), &html! {})
 }
 
-/// Renders the form that looks up the explanation of a request by ID or time.
+/// Renders the search form in which a user enters a request ID or time to see why the request was rejected or delayed.
+/// The form submits to `page`, and `id` prefills its input.
 pub(crate) fn search(page: &str, id: Option<&str>) -> Markup {
     html! {
         form.row method="get" action=(page) data-plain {

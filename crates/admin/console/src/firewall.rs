@@ -30,7 +30,8 @@ pub(crate) async fn page(view: &View) -> Page {
     Page::new("Guardrails", live).with_static(forms(view, rules)).refresh_every(30)
 }
 
-/// Describes the scope of a setting, by name if it has one.
+/// Returns a label for the requests that a guardrail setting applies to, e.g. `team search` or `all requests`. Uses the
+/// ID of a team or key if its name is unknown.
 fn scope_label(scope: &GuardrailScope) -> String {
     match scope.r#for.split_once(':') {
         Some((kind, id)) => format!("{kind} {}", scope.name.as_deref().unwrap_or(id)),

@@ -9,7 +9,8 @@ use http::StatusCode;
 /// The names and values of a form's fields, in order.
 pub(crate) type Fields = Vec<(String, String)>;
 
-/// The maximum number of fields in a form. A parsed field takes about 50 times the size of the shortest one.
+/// The maximum number of fields in a form. This limits memory use, because a tiny field takes about 50 times its
+/// encoded size once parsed.
 const FIELDS_MAX: usize = 1_000;
 
 /// Reads a URL-encoded form of at most `bytes_max` bytes.

@@ -27,10 +27,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use store::identity::nano_usd;
 
-/// The maximum size of a form. The longest field is a guardrail word list.
+/// The maximum size of a submitted form. It must fit the longest field, which is a guardrail word list.
 const FORM_BYTES_MAX: usize = 2 << 20;
 
-/// The total size of a form's `json` fields, which take about a hundred times as much memory once parsed.
+/// The maximum combined size of a form's `json` fields. The limit is low because JSON can take about a hundred times as
+/// much memory once parsed.
 const JSON_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) async fn submit(State(console): State<Console>, request: Request) -> Response {
@@ -140,7 +141,8 @@ fn parse_field(name: &str, kind: &str, value: &str) -> Result<Value, String> {
     })
 }
 
-/// Renders the confirmation page, which carries the submitted fields.
+/// Renders a page that shows `question` and lets the user confirm or cancel. The original form `fields` are included as
+/// hidden inputs, so confirming submits them again.
 fn confirmation_page(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
     layout::bare_page(
         "Are you sure?",
@@ -157,7 +159,8 @@ fn confirmation_page(question: &Markup, fields: &Fields, back: &str) -> impl Int
     )
 }
 
-/// Renders a new API key in plaintext. The key is never shown again.
+/// Renders the page that shows the secret of a new API key, which is never shown again. `is_own` is whether the key
+/// belongs to the signed-in user, and determines where the Done link leads.
 fn new_key_page(key: &ApiKey, secret: &str, is_own: bool) -> impl IntoResponse {
     let address = match is_own {
         true => "/console/me".to_owned(),

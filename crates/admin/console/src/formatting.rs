@@ -13,7 +13,7 @@ pub(crate) use base::format::{
 /// The text for a missing value.
 const DASH: &str = "–";
 
-/// The rate and concurrency limits of a key, user or team, by field name, with their units.
+/// The rate and concurrency limits that a key, user or team can have, as `(admin API field name, display unit)` pairs.
 const RATE_LIMITS: [(&str, &str); 6] = [
     ("rps", "requests per second"),
     ("rpm", "RPM"),
@@ -23,7 +23,8 @@ const RATE_LIMITS: [(&str, &str); 6] = [
     ("concurrency", "concurrent"),
 ];
 
-/// Lists the rate limits that are set, e.g. `30 RPM, 1,000 TPM`.
+/// Formats the rate limits that are set, e.g. `30 RPM, 1,000 TPM`, or returns `None` if there are none. `limit` looks
+/// up a limit's value by its field name.
 pub(crate) fn rate_limits(limit: impl Fn(&str) -> Option<u64>) -> Option<String> {
     let describe =
         |(name, unit)| limit(name).filter(|value| *value > 0).map(|value| format!("{} {unit}", count(value)));
@@ -55,7 +56,8 @@ pub(crate) fn quota_name(quota: &str) -> String {
     })
 }
 
-/// Returns the display name of a quota in a response, with its models if it applies only to some.
+/// Returns a quota's display name. If the quota applies only to certain models, they are appended, e.g. `budget per day
+/// for gpt-5`.
 pub(crate) fn quota_title(quota: &QuotaStatus) -> String {
     let name = quota_name(&quota.quota);
     match &quota.models {
@@ -64,14 +66,15 @@ pub(crate) fn quota_title(quota: &QuotaStatus) -> String {
     }
 }
 
-/// Returns a time element, which the browser shows in `quotas.time_zone`.
+/// Renders the UTC timestamp `at` as an HTML `<time>` element, which the browser displays in the time zone set by
+/// `quotas.time_zone`.
 pub(crate) fn time(at: &str) -> Markup {
     // Truncate to seconds, because a recomputed time differs slightly even if nothing has changed.
     let second = at.get(..19).unwrap_or(at);
     html! { time datetime=(format!("{second}Z")) { (second.replace('T', " ")) " UTC" } }
 }
 
-/// Returns a time element, or a dash if there is no time.
+/// Renders a timestamp as an HTML `<time>` element, or a dash if `at` is `None`.
 pub(crate) fn time_or_dash(at: Option<&String>) -> Markup {
     html! { @if let Some(at) = at { (time(at)) } @else { (DASH) } }
 }
@@ -96,7 +99,7 @@ pub(crate) fn text(value: &Value) -> String {
     }
 }
 
-/// Renders text in which commands are enclosed in backticks.
+/// Renders `text` as HTML, turning each span enclosed in backticks into a `<code>` element.
 pub(crate) fn with_commands(text: &str) -> Markup {
     html! {
         @for (place, part) in text.split('`').enumerate() {

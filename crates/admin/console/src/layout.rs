@@ -10,7 +10,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) title: String,
-    /// The filter controls above the live part.
+    /// The filter controls, shown above the part of the page that refreshes automatically.
     header: Markup,
     pub(crate) live: Markup,
     pub(crate) static_part: Markup,
@@ -36,7 +36,8 @@ impl Page {
         Self { refresh_interval_s: every_s, ..self }
     }
 
-    /// Renders the live part, with notices about data that could not be fetched.
+    /// Renders the part of the page that refreshes automatically, preceded by notices about data that could not be
+    /// fetched.
     pub(crate) fn render_live(&self, view: &View) -> Markup {
         html! {
             @for trouble in view.admin.notices() { p.trouble role="status" { (trouble) } }
@@ -127,7 +128,8 @@ const NUMERIC_COLUMNS: [&str; 11] = [
     "Requests",
 ];
 
-/// Renders a table. Without rows, it shows `empty`, or an unavailability notice if the data could not be fetched.
+/// Renders a table with the headings `head`. If there are no rows, renders `empty` instead, or a notice that the data
+/// could not be fetched if `is_available` is false.
 pub(crate) fn table(head: &[&str], is_available: bool, rows: &[Vec<Markup>], empty: &Markup) -> Markup {
     let is_number = |name: &str| NUMERIC_COLUMNS.contains(&name);
     // More text columns do not fit on a phone, so each row is shown there as a card.
@@ -152,8 +154,8 @@ pub(crate) fn items<'a, R, T>(response: Option<&'a R>, list: impl FnOnce(&'a R) 
     response.map_or(&[], |response| list(response))
 }
 
-/// Renders a form that calls an admin route and returns to the page. A field's name gives its type after a colon: see
-/// [`crate::form_submit`].
+/// Renders a form that submits to the admin route `call`, e.g. `post /keys`, and then returns to the current page. A
+/// field name can end in a type suffix such as `:count`; see [`crate::form_submit`].
 ///
 /// Read-only users see only the forms that `View::can_call` allows, such as the forms for their own keys.
 pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
@@ -170,7 +172,7 @@ pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     }
 }
 
-/// Renders a button that calls an admin route.
+/// Renders a button labeled `name` that submits the hidden `fields` to the admin route `call`, e.g. `post /keys`.
 pub(crate) fn button(view: &View, call: &str, fields: &[(&str, &str)], name: &str) -> Markup {
     form(
         view,

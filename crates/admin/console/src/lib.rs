@@ -76,7 +76,8 @@ pub(crate) struct Console {
     calendar: Calendar,
 }
 
-/// The request extensions that tell the admin routes who sent a request.
+/// The request extensions that identify the client and its console session. The console copies them into its in-process
+/// calls to the admin routes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller(Extensions);
 
@@ -200,7 +201,8 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
 }
 
 impl Console {
-    /// Returns an admin client for the signed-in user, and the user's role.
+    /// Returns an admin API client for the signed-in user, and the user's role (`None` for the admin key). Returns
+    /// `None` if the request has no valid session.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
         let ticket = self.auth.session(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();

@@ -11,7 +11,8 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use serde_json::json;
 
-/// The maximum number of limits that are shown, each with its owner's name.
+/// The maximum number of budgets and quotas that the Limit history page lists. Each row requires a lookup of its
+/// owner's name.
 const ROWS_MAX: usize = 200;
 
 pub(crate) async fn page(view: &View) -> Page {
@@ -33,7 +34,8 @@ pub(crate) async fn page(view: &View) -> Page {
     Page::new("Limit history", live).with_header(search).refresh_every(0)
 }
 
-/// Returns the type and the current name of a scope, e.g. `team search`.
+/// Converts a scope such as `team:ID` to a label with the owner's current name, e.g. `team search`. Returns `None` if
+/// the owner cannot be fetched.
 async fn scope_name(admin: &Admin, scope: &str) -> Option<String> {
     let (kind, id) = scope.split_once(':')?;
     let name = match kind {

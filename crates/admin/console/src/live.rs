@@ -10,7 +10,8 @@ use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// Returns an event with the page's live part, unless the browser already has the same content.
+/// Returns a server-sent event with the HTML of the page's auto-refreshing part. If the hash of that HTML equals
+/// `last_seen`, the browser's last event ID, the event has no data.
 pub(crate) fn event(
     view: &View,
     page: &Page,

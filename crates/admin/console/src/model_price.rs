@@ -8,7 +8,8 @@ use admin_api::spend::prices::PriceList;
 use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
 
-/// Returns the form's input type for a price, the factor to nano-USD, and what the price is for.
+/// Describes how a price is entered and shown, as `(form field type, multiplier from the stored value to nano-USD per
+/// displayed unit, unit label)`. Returns `None` for a percentage.
 fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {
     match price.unit {
         PriceUnit::Tokens => Some(("per_million", 1_000, format!("million {} tokens", price.label))),
@@ -18,7 +19,7 @@ fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {
     }
 }
 
-/// Shows the price in effect and where it comes from.
+/// Renders the current price of the model `name`. A built-in list price is shown with its provider and date.
 pub(crate) fn current(list: Option<&PriceList>, name: &str) -> Markup {
     let Some(list) = list else { return html! { p.quiet { "Prices are unavailable right now." } } };
     let is_model = |model: &str| model == name || model.strip_prefix(name).is_some_and(|rest| rest.starts_with('@'));

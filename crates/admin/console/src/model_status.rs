@@ -12,7 +12,7 @@ use admin_api::models::definitions::ModelTarget;
 use admin_api::spend::usage::{self, ListUsageQuery, UsageRecordList};
 use maud::{Markup, html};
 
-/// The number of recent attempts that the queue times are computed from.
+/// The number of recent upstream attempts from which a model's queue time statistics are computed.
 const RECENT_ATTEMPTS: u64 = 200;
 
 pub(crate) async fn section(view: &View, name: &str, model_targets: &[ModelTarget]) -> Markup {
@@ -59,7 +59,7 @@ fn describe_limits(limits: &ModelLimitValues) -> Vec<String> {
     values.into_iter().filter_map(describe).collect()
 }
 
-/// Renders each limit in effect with its source.
+/// Renders a table of a model's current limits and where each one was set, e.g. in the config file.
 fn limit_sources(pool: &ModelLimits) -> Markup {
     let limits = &pool.limits;
     let per_second = |value: Option<u64>| value.map(|value| format!("{} per second", count(value)));

@@ -61,7 +61,8 @@ pub(crate) async fn page(view: &View) -> Page {
         .with_static(html! { section { h2 { "Add a model" } (form(view, "put /models/*", &fields)) } })
 }
 
-/// Renders the fields for a model or target hosted in a cloud, which needs no URL or API key.
+/// Renders the form fields for a model or target on Vertex AI, Azure or Bedrock, which needs no URL or API key. `table`
+/// is the prefix of the field names: `set` for a model, or `target`.
 fn cloud(table: &str) -> Markup {
     let choice = |label: &str, key: &str, options: [(&str, &str); 4]| {
         html! {
@@ -87,7 +88,7 @@ fn origin_label(origin: &str) -> &'static str {
     }
 }
 
-/// Returns the target tables in a model's settings, which have the format of the configuration file.
+/// Returns the name and settings of each target of a model. The settings use the keys of the configuration file.
 fn target_tables(model: &ModelDetails) -> impl Iterator<Item = (String, &JsonObject)> {
     let tables = model.set.get("targets").and_then(Value::as_array).into_iter().flatten();
     tables.filter_map(|table| Some((text(&table["name"]), table.as_object()?)))

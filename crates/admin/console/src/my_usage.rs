@@ -44,7 +44,7 @@ pub(crate) async fn page(view: &View) -> Page {
     Page::new("My usage", live).with_static(forms).refresh_every(10)
 }
 
-/// Returns the status of a limit that is a quota, or `None` for a rate limit.
+/// Converts one of the caller's limits to a `QuotaStatus` if it is a budget or quota. Returns `None` for a rate limit.
 fn quota_status(limit: &CallerLimit) -> Option<QuotaStatus> {
     Some(QuotaStatus {
         quota: limit.quota.clone()?,

@@ -4,7 +4,7 @@ use crate::formatting::count;
 use admin_api::spend::usage_summary::UsageTotals;
 use maud::{Markup, html};
 
-/// A column's heading, and the field of a usage total that it shows.
+/// A table column: its heading, and a function that reads its value from the usage totals.
 type Column = (&'static str, fn(&UsageTotals) -> u64);
 
 const COLUMNS: [Column; 5] = [
@@ -15,12 +15,12 @@ const COLUMNS: [Column; 5] = [
     ("Unreachable", |totals| totals.unreachable),
 ];
 
-/// Returns these headings, followed by the headings of the outcomes.
+/// Returns the table headings `first`, followed by one heading per request outcome, e.g. "Succeeded".
 pub(crate) fn head(first: &[&'static str]) -> Vec<&'static str> {
     first.iter().copied().chain(COLUMNS.map(|(title, _)| title)).collect()
 }
 
-/// Returns these cells, followed by the outcomes of a usage total.
+/// Returns the table cells `first`, followed by the number of requests with each outcome in `totals`.
 pub(crate) fn row(mut first: Vec<Markup>, totals: &UsageTotals) -> Vec<Markup> {
     first.extend(COLUMNS.map(|(_, field)| html! { (count(field(totals))) }));
     first

@@ -55,7 +55,8 @@ fn findings(view: &View, report: Option<&DoctorReport>) -> Markup {
     }
 }
 
-/// Renders the console action that can address an issue.
+/// Renders a link or button that helps resolve `issue`, e.g. to reset a circuit breaker. Renders nothing if the console
+/// has no such action.
 fn remedy(view: &View, issue: &Issue) -> Markup {
     let about = &issue.about;
     let is_scope = ["key:", "user:", "team:"].iter().any(|kind| about.starts_with(kind));
@@ -104,7 +105,7 @@ fn models(
     }
 }
 
-/// Renders the keys that have queued requests, for all models or for one.
+/// Renders a table of the API keys that have queued requests, limited to `model` if one is given.
 pub(crate) fn queued_keys(activity: Option<&Activity>, model: Option<&str>) -> Markup {
     let row = |queue: &QueueActivity| {
         vec![
@@ -144,7 +145,8 @@ fn quotas(view: &View, near: Option<&QuotaList>) -> Markup {
     )
 }
 
-/// Renders a button that raises a budget by a quarter until Monday.
+/// Renders a button that temporarily raises a budget by 25% until Monday. Renders nothing for other quotas or for a
+/// per-model budget.
 fn increase_button(view: &View, scope: &str, quota: &QuotaStatus) -> Markup {
     let name = quota.quota.as_str();
     let more = quota.limit.div_ceil(4);

@@ -13,13 +13,15 @@ use maud::{Markup, html};
 use serde_json::{Map, Value};
 use store::identity::LIMITS;
 
-/// The maximum number of requests from the last seven days that a page replays. The CLI replays all of them.
+/// The maximum number of recorded requests from the last seven days that the console replays for a preview or for
+/// recommendations. The CLI replays all of them.
 const REQUESTS_MAX: u64 = 300_000;
-/// The maximum number of keys in a preview.
+/// The maximum number of API keys listed in the preview table.
 const LINES_MAX: usize = 8;
 
-/// Renders the preview of a call that changes a limit. Returns `None` for other calls, if the limit applied to no
-/// recorded request, or if the preview request is rejected.
+/// Renders a preview of how an admin API request that changes a limit would have affected recent traffic. Returns
+/// `None` if the request changes no limit, if the limit applied to no recorded request, or if the gateway rejects the
+/// preview request.
 pub(crate) async fn for_change(
     admin: &Admin,
     method: &Method,

@@ -9,7 +9,8 @@ use admin_api::models::definitions::ModelDetails;
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// Renders the live part and the form. Both are empty for a model without replicas.
+/// Renders the replica sections of a model's page as `(auto-refreshing tables, form to reserve capacity)`. Both are
+/// empty for a model without replicas.
 pub(crate) async fn parts(view: &View, name: &str, model: &ModelDetails) -> (Markup, Markup) {
     if model.set.get("replicas").is_none_or(Value::is_null) {
         return (html! {}, html! {});

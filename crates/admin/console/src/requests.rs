@@ -87,7 +87,8 @@ fn rejections_table(list: Option<&RejectionList>) -> Markup {
     table(&["Time", "Status", "Client", "Model", "Reason"], list.is_some(), &rows, &html! { "None." })
 }
 
-/// Explains why the cost of a call can differ from the provider's bill.
+/// Returns a message that explains why a recorded cost may differ from the provider's bill. `incomplete` is the reason
+/// code from the usage record, e.g. `estimated`.
 fn cost_note(incomplete: &str) -> &str {
     match incomplete {
         "unpriced" => "Some or all of the usage has no price.",
@@ -129,7 +130,8 @@ pub(crate) async fn detail_page(view: &View, id: &str) -> Page {
     Page::new("Request details", live).refresh_every(if explanation.is_some() { 0 } else { 2 })
 }
 
-/// Renders the fields of a usage record that the table omits.
+/// Renders the additional fields of a usage record that the table of upstream requests does not show, e.g. the
+/// provider's request ID.
 fn record_details(record: &UsageRecord) -> Markup {
     let input_tokens = record.prompt_tokens.to_string();
     let output_tokens = record.completion_tokens.to_string();

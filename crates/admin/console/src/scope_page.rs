@@ -155,8 +155,8 @@ fn model_budget_form(view: &View, kind: &str, id: &str) -> Markup {
     )
 }
 
-/// Renders the settings that are specific to the scope type: a key's end users, a user's role or a team's member
-/// settings.
+/// Renders the settings form that depends on the type of `tenant`: end user tracking for an API key, the role for a
+/// user, or the defaults for member keys for a team.
 fn settings(view: &View, address: &str, tenant: &Tenant, profiles: &[LimitProfile]) -> Markup {
     let (title, fields) = match tenant {
         Tenant::Key(key) if key.user.is_none() => (
@@ -201,7 +201,8 @@ fn profile(view: &View, address: &str, tenant: &Tenant, profiles: &[LimitProfile
     } }
 }
 
-/// Renders a list of profiles. Its values are JSON, so that `null` can remove the profile.
+/// Renders a drop-down list of limit profiles. The option values are JSON, so that the "none" option can send `null` to
+/// remove the profile.
 fn profile_choice(label: &str, name: &str, current: Option<&str>, profiles: &[LimitProfile]) -> Markup {
     html! { label { (label) select name=(format!("{name}:json")) {
         option value="null" { "none" }
@@ -211,7 +212,7 @@ fn profile_choice(label: &str, name: &str, current: Option<&str>, profiles: &[Li
     } } }
 }
 
-/// The most commonly used limits. The CLI supports all limits.
+/// The limits that the console's "New limit" drop-down offers. Less common limits can be set with the CLI.
 const COMMON_LIMITS: [&str; 10] = [
     "tokens_per_day",
     "budget_nano_usd",

@@ -38,7 +38,7 @@ struct PendingSignIn {
     until_s: u64,
 }
 
-/// Redirects the browser to the issuer.
+/// Starts a single sign-on by redirecting the browser to the identity provider `issuer`.
 pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<String>, request: Request) -> Response {
     let providers = console.issuers().await;
     let provider = providers.iter().find(|provider| provider.name == issuer);
@@ -83,7 +83,8 @@ pub(crate) async fn start(State(console): State<Console>, Path(issuer): Path<Str
     ([(SET_COOKIE, cookie)], Redirect::to(&format!("{endpoint}{sign}{}", parameters.join("&")))).into_response()
 }
 
-/// Completes a sign-in when the browser returns with a code or an error.
+/// Handles the redirect back from the identity provider. Exchanges the authorization code for a console session, or
+/// shows the sign-in page with an error.
 pub(crate) async fn callback(
     State(console): State<Console>,
     Extension(caller): Extension<Caller>,

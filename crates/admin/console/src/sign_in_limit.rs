@@ -7,7 +7,7 @@ use std::collections::HashMap;
 const SIGN_INS_PER_HOUR: u32 = 100;
 const HOUR_US: u64 = 3_600_000_000;
 
-/// This node's sign-ins in the current hour.
+/// A rate limiter that counts each account's console sign-ins on this node in one-hour windows.
 #[derive(Debug, Default)]
 pub(crate) struct SignInLimit(Mutex<Window>);
 
@@ -18,7 +18,8 @@ struct Window {
 }
 
 impl SignInLimit {
-    /// Counts a sign-in. If the account has reached the limit, returns the seconds until the limit resets.
+    /// Counts a sign-in by `account`. If the account has reached its hourly limit, returns `Err` with the number of
+    /// seconds until the limit resets.
     pub(crate) fn count(&self, account: String, now_us: u64) -> Result<(), u64> {
         let mut window = self.0.lock();
         if window.by_account.is_empty() || now_us >= window.started_us + HOUR_US {

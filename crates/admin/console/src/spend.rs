@@ -27,13 +27,15 @@ const GROUPINGS: [(&str, &str); 8] = [
     ("tag", "Tags"),
 ];
 
-/// The dimensions that the page can be filtered by, each with the grouping that it drills down to.
+/// The drill-down paths of the usage page, as `(dimension to filter by, dimension to group by next)`. For example,
+/// selecting a team shows that team's usage by key.
 const DRILL_DOWNS: [(&str, &str); 6] =
     [("team", "key"), ("user", "key"), ("key", "model"), ("model", "team"), ("provider", "model"), ("tag", "team")];
 
 /// The maximum number of rows on the page. Downloads contain all rows.
 const ROWS_MAX: usize = 400;
-/// The minimum number of chart columns. Fewer columns would be too wide.
+/// The minimum number of columns in the usage chart. A shorter series is padded with empty columns, so that the columns
+/// do not get too wide.
 const COLUMNS_MIN: usize = 12;
 
 pub(crate) async fn page(view: &View) -> Page {
@@ -101,7 +103,8 @@ pub(crate) async fn page(view: &View) -> Page {
         .refresh_every(0)
 }
 
-/// Fetches the totals for the period and the filters in the page's URL.
+/// Fetches usage totals grouped by `by`, for the period and filters in the page's URL. `top` limits the result to that
+/// many of the most expensive groups.
 async fn fetch_summary(view: &View, by: &str, top: Option<u64>) -> Option<UsageSummary> {
     let filter = UsageFilter { top, ..Default::default() };
     let query = UsageSummaryQuery { by: Some(by.to_owned()), filter, ..Default::default() };
@@ -109,12 +112,14 @@ async fn fetch_summary(view: &View, by: &str, top: Option<u64>) -> Option<UsageS
     view.admin.get(request).await
 }
 
-/// Returns the value that a group's bar or column shows. A negative cost, which a correction can cause, has no size.
+/// Returns the value to chart for a usage group: its cost in nano-USD if `is_money`, otherwise its tokens. A negative
+/// cost, which a price correction can cause, is charted as 0.
 fn size(group: &UsageGroup, is_money: bool) -> u64 {
     if is_money { u64::try_from(group.totals.cost_nano_usd).unwrap_or(0) } else { group.totals.charged_tokens }
 }
 
-/// Renders the corrections caused by backdated prices, and the closed months.
+/// Renders the history of cost corrections caused by backdated prices, and the form that closes a month to freeze its
+/// usage report.
 fn corrections(view: &View, history: &PriceCorrectionList) -> Markup {
     let rows: Vec<Vec<Markup>> = history
         .corrections
@@ -142,8 +147,8 @@ fn corrections(view: &View, history: &PriceCorrectionList) -> Markup {
     } }
 }
 
-/// Returns the URL of the page with another grouping. Daily totals are not precomputed for one team or model, so such
-/// views default to the last three months.
+/// Returns the URL of the tab that groups usage by `by`. A daily view that is filtered, e.g. to one team or model,
+/// defaults to the last three months, because its totals are not precomputed.
 fn tab(view: &View, by: &str) -> String {
     const RECENT_WINDOW_US: u64 = 92 * 86_400_000_000;
     let is_narrowed = DRILL_DOWNS.iter().any(|(narrowed, _)| view.param(narrowed).is_some());
@@ -158,7 +163,8 @@ fn name(group: &UsageGroup) -> &str {
     group.name.value().or(group.of.as_ref()).filter(|name| !name.is_empty()).map_or("(none)", String::as_str)
 }
 
-/// Returns the first day and the length of the month or day that a total covers.
+/// Returns the start date and length of the month or day that `group` covers, or `None` if `by` is neither `month` nor
+/// `day`.
 fn period(by: &str, group: &UsageGroup) -> Option<(Date, Span)> {
     let label = group.of.as_ref()?;
     match by {
@@ -168,7 +174,7 @@ fn period(by: &str, group: &UsageGroup) -> Option<(Date, Span)> {
     }
 }
 
-/// Returns the URL that a total drills down to.
+/// Returns the URL of the page that breaks down `group` further, e.g. a month into days or a team into keys.
 fn drill_down_url(view: &View, by: &str, group: &UsageGroup) -> Option<String> {
     if let Some((from, length)) = period(by, group) {
         let next = if by == "month" { "day" } else { "team" };
@@ -179,7 +185,8 @@ fn drill_down_url(view: &View, by: &str, group: &UsageGroup) -> Option<String> {
     group.of.as_ref().filter(|label| !label.is_empty()).map(|_| view.url_with(&[("by", next), (by, name(group))]))
 }
 
-/// Returns a column for each month or day up to the last one with requests, including periods without requests.
+/// Builds the chart columns, one per month or day, ending with the latest period that has requests. Periods without
+/// requests get an empty column.
 fn time_series(view: &View, by: &str, groups: &[&UsageGroup], is_money: bool) -> Vec<Column> {
     let known: BTreeMap<Date, &UsageGroup> =
         groups.iter().filter_map(|group| Some((period(by, group)?.0, *group))).collect();

@@ -45,7 +45,7 @@ impl TenantKind {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Parses the name of a list, such as `keys`.
+    /// Parses a plural type name as it appears in admin API paths: `keys`, `users` or `teams`.
     pub(crate) fn parse_plural(plural: &str) -> Option<Self> {
         Self::parse(plural.strip_suffix('s')?)
     }
@@ -67,7 +67,7 @@ impl TenantKind {
         })
     }
 
-    /// Fetches a page of the list. Returns `None` if it is unavailable.
+    /// Fetches one page of keys, users or teams, depending on `self`. Returns `None` if the data is unavailable.
     pub(crate) async fn list(self, admin: &Admin, query: &ListOwnersQuery) -> Option<TenantList> {
         match self {
             Self::Key => {

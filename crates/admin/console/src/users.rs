@@ -9,7 +9,7 @@ use crate::view::View;
 use admin_api::access::owners::ListOwnersQuery;
 use maud::{Markup, html};
 
-/// The lists, each with its query parameter value, its title and the scope type of its rows.
+/// The tabs of the Users and keys page, as `(value of the "show" query parameter, title, type of the listed items)`.
 const LISTS: [(&str, &str, TenantKind); 3] =
     [("keys", "Keys", TenantKind::Key), ("users", "Users", TenantKind::User), ("teams", "Teams", TenantKind::Team)];
 

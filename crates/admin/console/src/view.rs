@@ -15,7 +15,8 @@ pub(crate) struct View {
     query: BTreeMap<String, String>,
     /// The user's role, or `None` for the configured admin key.
     role: Option<String>,
-    /// The calendar of `quotas.time_zone`.
+    /// The calendar for the time zone in the `quotas.time_zone` setting, which the console uses to display dates and
+    /// times.
     pub(crate) calendar: Calendar,
 }
 
@@ -47,7 +48,8 @@ impl View {
         MENU.into_iter().filter(|(path, _)| self.offers_page(path))
     }
 
-    /// Returns whether a page is useful to the user. The admin routes decide which data the page may show.
+    /// Returns whether the console links to the page `path` for the user's role. This is not access control, which the
+    /// admin routes enforce.
     pub(crate) fn offers_page(&self, path: &str) -> bool {
         match self.role.as_deref() {
             None => path != "me",
@@ -64,7 +66,8 @@ impl View {
         matches!(self.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
-    /// Returns whether the user should be offered the form for `call`.
+    /// Returns whether to show the user a form that submits to the admin route `call`, e.g. `post /keys`. Forms are
+    /// hidden from read-only roles, apart from those that they may use.
     pub(crate) fn can_call(&self, call: &str) -> bool {
         !self.is_read_only()
             || call.contains(" /me/")
@@ -86,12 +89,13 @@ impl View {
         self.query.get(name).map(String::as_str)
     }
 
-    /// Like [`Self::param`], but returns an owned string for a field of a request.
+    /// Returns the value of a query parameter as an owned string, or `None` if it is missing or empty.
     pub(crate) fn owned_param(&self, name: &str) -> Option<String> {
         self.query.get(name).cloned()
     }
 
-    /// Adds the selected query parameters of this page to a request as they are, so that the endpoint validates them.
+    /// Copies the page's query parameters that match `is_selected` to an admin API request. The values are passed on
+    /// unparsed, so that the endpoint validates them.
     pub(crate) fn forward_params<R>(&self, mut request: Request<R>, is_selected: impl Fn(&str) -> bool) -> Request<R> {
         request.query.extend(self.query.clone().into_iter().filter(|(name, _)| is_selected(name)));
         request
@@ -102,13 +106,15 @@ impl View {
         self.url_with(&[])
     }
 
-    /// Returns the URL of this page with changed query parameters. Empty parameters are omitted.
+    /// Returns this page's URL with the `(name, value)` query parameters in `changes` applied. An empty value removes
+    /// the parameter.
     pub(crate) fn url_with(&self, changes: &[(&str, &str)]) -> String {
         let path: String = self.segments.iter().map(|one| format!("/{}", url_segment(one))).collect();
         format!("/console{path}{}", self.query_with(changes))
     }
 
-    /// Returns the query string with changed parameters, including the leading question mark.
+    /// Returns this page's query string with the `(name, value)` pairs in `changes` applied. It includes the leading
+    /// `?`, unless no parameters remain.
     pub(crate) fn query_with(&self, changes: &[(&str, &str)]) -> String {
         let mut query = self.query.clone();
         query.extend(changes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));

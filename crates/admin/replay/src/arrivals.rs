@@ -9,36 +9,37 @@ use std::ops::Range;
 use std::sync::Arc;
 use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, RequestSize, SLOT_US, Slot, WaitCause};
 
-/// The number of calls from which a stream's own statistics are used instead of the statistics of the whole model.
+/// The number of served requests that a caller needs for a model before usage estimates are based on the caller's own
+/// statistics instead of the model's overall statistics.
 const CALLS_MIN: f64 = 10.0;
 
-/// The requests of one caller for one model.
+/// Identifies the requests that one caller sent to one model. A replay groups its limits and results by these streams.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stream {
     /// The caller that sent the requests.
     pub caller: CallerIds,
     /// The model name that the client requested.
     pub model: Arc<str>,
-    /// The label of the model's pool.
+    /// The name of the capacity pool whose rate and concurrency limits apply to the model.
     pub pool: Arc<str>,
 }
 
-/// A request for capacity in a replay.
+/// A recorded request attempt, as it arrives for admission during a replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arrival {
     /// The wall-clock time of arrival.
     pub at_us: u64,
-    /// The index of the request's stream.
+    /// The index of the request's [`Stream`], which identifies its caller and model.
     pub stream: usize,
     /// The node on which the request is queued.
     pub node: u64,
     /// The priority that the request specified, if any.
     pub chosen_priority: Option<u8>,
-    /// The priority that the request actually had.
+    /// The effective priority that the request had when it was recorded.
     pub priority: u8,
     /// The maximum time that the request can wait.
     pub wait_us_max: u64,
-    /// The capacity that the request needs.
+    /// The tokens and cost that the request must reserve to be admitted.
     pub size: RequestSize,
     /// The usage that is charged if the request is served.
     pub used: Spend,
@@ -46,32 +47,34 @@ pub struct Arrival {
     pub duration_us: u64,
     /// The uncertainty of `used` and `duration_us`, if they are estimates because the request was never served.
     pub error_margin: Option<ErrorMargin>,
-    /// Whether the request is within the analyzed period. Earlier requests only fill the pools' queues.
+    /// Whether the request arrived within the analyzed period. Earlier requests are replayed only to warm up the model
+    /// queues, and are not counted in the results.
     pub is_in_period: bool,
-    /// Whether this is the first attempt of its request. Retries and batch lines use capacity and budget, but are not
-    /// counted as requests.
+    /// Whether this is the first attempt of a client request. Retries and batch job items use capacity and budget, but
+    /// are not counted as requests.
     pub is_first_attempt: bool,
 }
 
-/// The arrivals during one span of time.
+/// The recorded requests of one time span, ready to be replayed.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     /// The arrivals in time order.
     pub arrivals: Vec<Arrival>,
-    /// The duration of a leader round during this span.
+    /// The estimated time that the Raft leader took to process one round of admission requests during this time span.
     pub round_us: u64,
 }
 
-/// The actual outcomes of the replayed requests.
+/// The outcomes that the requests had in production, for comparison with the results of a replay.
 #[derive(Clone, Debug, Default)]
 pub struct RecordedOutcomes {
-    /// All streams, in index order.
+    /// Every combination of caller and model that occurred. `Arrival::stream` is an index into this list.
     pub streams: Vec<Stream>,
-    /// The outcomes for each stream.
+    /// The recorded outcomes for each entry of `streams`, in the same order.
     pub tallies: Vec<Tally>,
-    /// The number of requests that were not served, and whose responses are therefore estimated.
+    /// The number of requests that were not served in production, so their usage and duration have to be estimated.
     pub estimated: u64,
-    /// The number of estimated requests for a model for which no response had been observed.
+    /// The number of unserved requests whose usage had to be estimated before any response from their model had been
+    /// observed.
     pub estimated_without_samples: u64,
     /// The number of requests that were rejected for a reason other than a model, key, user or team limit. These
     /// requests are not replayed.
@@ -80,19 +83,21 @@ pub struct RecordedOutcomes {
     pub unpriced: u64,
 }
 
-/// A reader that converts consecutive slots of recorded decisions into arrivals.
+/// Converts the recorded admission decisions, read in consecutive time slots, into [`Arrival`]s for a replay.
 #[derive(Debug)]
 pub struct Arrivals {
-    /// The analyzed period.
+    /// The wall-clock period to analyze, in microseconds.
     period: Range<u64>,
     recorded: RecordedOutcomes,
     stream_indexes: HashMap<Stream, usize>,
-    /// For each stream, its usage statistics and the index of its pool's statistics.
+    /// For each stream (one caller's requests for one model), its usage statistics and the index of its model's entry
+    /// in `pool_stats`.
     stream_stats: Vec<(UsageStats, usize)>,
     pool_indexes: HashMap<Arc<str>, usize>,
     pool_stats: Vec<(UsageStats, PromptSizeStats)>,
     rounds: Rounds,
-    /// The attempts that arrive after the slots that have been read so far.
+    /// The attempts that were already read but arrive after the end of the last time slot. They are held back for a
+    /// later batch.
     deferred: Vec<Arrival>,
 }
 
@@ -111,12 +116,13 @@ impl Arrivals {
         }
     }
 
-    /// Returns the streams that have been seen so far.
+    /// Returns the combinations of caller and model that have been read so far, in the order of their stream indexes.
     pub fn streams(&self) -> &[Stream] {
         &self.recorded.streams
     }
 
-    /// Reads the next slots and returns their arrivals. If `slots` is empty, returns all remaining arrivals.
+    /// Converts the next time slots of recorded decisions into a batch of arrivals in time order. Pass an empty `slots`
+    /// at the end to get all remaining arrivals.
     pub fn batch(&mut self, slots: &[Slot]) -> Batch {
         let mut arrivals = std::mem::take(&mut self.deferred);
         slots.iter().for_each(|slot| self.read(slot, &mut arrivals));
@@ -126,7 +132,7 @@ impl Arrivals {
         Batch { arrivals, round_us: self.rounds.estimate_us() }
     }
 
-    /// Consumes the reader and returns the actual outcomes.
+    /// Consumes the reader and returns the outcomes that the requests had in production.
     pub fn finish(self) -> RecordedOutcomes {
         self.recorded
     }
@@ -170,8 +176,9 @@ impl Arrivals {
         }
     }
 
-    /// Returns the index of the stream for `head`, adding the stream if it is new. Returns `None` if the decisions
-    /// cannot be replayed.
+    /// Returns the index of the stream for the caller and model in `head`, adding the stream if it is new. Returns
+    /// `None` for requests that cannot be replayed, e.g. because they had no API key or were not rejected by a model,
+    /// key, user or team limit.
     fn stream(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
         let is_replayed =

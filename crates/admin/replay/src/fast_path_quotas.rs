@@ -8,12 +8,14 @@ use ledger::entry::Op;
 use ledger::model::{QuotaKind, QuotaWindow, Scope, Spend, TenantLimits, Windows};
 use std::collections::BTreeMap;
 
-/// The usage of the tenants whose only limits are quotas.
+/// Tracks the quota usage of keys, users and teams that have no limits other than quotas. While a quota is far from
+/// exhaustion, this is much cheaper than tracking it in the ledger (the simulated cluster state).
 #[derive(Debug, Default)]
 pub(crate) struct FastPathQuotas {
     tenants: Vec<Tenant>,
     tenant_indexes: BTreeMap<Scope, usize>,
-    /// The number of tenants that have been handed over to the ledger.
+    /// The number of tenants that have left the fast path because they reached half of a quota, and are now tracked by
+    /// the ledger.
     pub(crate) handed_over: u64,
 }
 
@@ -29,7 +31,8 @@ struct Quota {
     kind: QuotaKind,
     half_limit: u64,
     window: u64,
-    /// The usage in `window` before the run, which the ledger already has. `run_usage` is the usage during the run.
+    /// The amount used in the quota period `window` before the replay started, which is already recorded in the ledger.
+    /// `run_usage` is the amount used during the replay.
     prior_usage: u64,
     run_usage: u64,
     /// The worst-case usage that waiting and running requests have reserved.
@@ -37,7 +40,8 @@ struct Quota {
 }
 
 impl FastPathQuotas {
-    /// Adds a tenant, unless it has limits other than quotas or has a quota with a sliding window.
+    /// Starts tracking a tenant's quotas on the fast path. Does nothing if the tenant also has rate or concurrency
+    /// limits, or has a sliding-window quota.
     pub(crate) fn add(&mut self, limits: &TenantLimits) {
         let has_others = limits.concurrent.is_some() || limits.rates().iter().any(Option::is_some);
         let slides = limits.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
@@ -64,13 +68,15 @@ impl FastPathQuotas {
         }
     }
 
-    /// Returns the index of a tenant that is tracked here instead of in the ledger.
+    /// Returns the index of the tenant `scope` if its quotas are tracked on the fast path, or `None` if the ledger
+    /// tracks them.
     pub(crate) fn tenant_index(&self, scope: Scope) -> Option<usize> {
         self.tenant_indexes.get(&scope).copied().filter(|index| self.tenants[*index].is_on_fast_path)
     }
 
-    /// Hands over the tenants in `indexes` for which a request of size `max_usage` would exceed half of a quota.
-    /// Returns the operations to apply to the ledger.
+    /// Moves each tenant in `indexes` from the fast path to the ledger if reserving `max_usage` would take it past half
+    /// of any quota. Returns the ledger operations that record the usage that those tenants accumulated on the fast
+    /// path.
     pub(crate) fn hand_over_to_ledger(&mut self, indexes: &[usize], max_usage: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &index in indexes {
@@ -91,8 +97,8 @@ impl FastPathQuotas {
         ops
     }
 
-    /// Reserves or releases `max_usage` in the quotas of the tenants in `indexes`, depending on whether `op` adds or
-    /// subtracts.
+    /// Updates the reserved amount in every quota of the tenants in `indexes`. Pass an addition as `op` to reserve
+    /// `max_usage`, or a subtraction to release it.
     pub(crate) fn adjust_reserved(&mut self, indexes: &[usize], max_usage: Spend, op: fn(u64, u64) -> u64) {
         for &index in indexes {
             self.tenants[index]
@@ -102,8 +108,8 @@ impl FastPathQuotas {
         }
     }
 
-    /// Charges a request that the ledger admitted without these tenants. Returns the ledger operations for the tenants
-    /// that have been handed over in the meantime.
+    /// Adds the usage `used` of an admitted request to the quotas of the tenants in `indexes`. For tenants that have
+    /// left the fast path since the request arrived, returns ledger operations that record the usage instead.
     pub(crate) fn charge(&mut self, indexes: &[usize], used: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &index in indexes {

@@ -10,23 +10,27 @@ use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, dimension_number}
 const MINUTE_US: u64 = 60_000_000;
 const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
 
-/// The minimum wait for a key to count as waiting behind other requests. A shorter wait is attributed to the leader.
+/// How long an API key must have been waiting before it counts as queued behind other requests. Shorter waits are
+/// attributed to the latency of the Raft leader.
 const WAIT_THRESHOLD_US: u64 = 50_000;
-/// The average number of waiting keys that are examined per request. If more keys are waiting, requests are sampled.
+/// The average number of waiting API keys that are updated when a request starts or finishes. If more keys are waiting,
+/// only a sample of these events is recorded, which bounds the cost.
 const KEYS_PER_REQUEST: u64 = 16;
 
-/// The effects of the limits in a run.
+/// Statistics on how each limit affected the requests in a replay, and on which API keys waited behind which others.
 #[derive(Debug, Default)]
 pub struct LimitEffects {
-    /// Every limit that applied to a request.
+    /// The statistics of each limit that applied to at least one request.
     pub limits: Vec<LimitUse>,
-    /// For each pair of keys, the number of times that a request of the second key started or finished while the first
-    /// key was waiting for the same model.
+    /// For each `(waiting key, other key)` pair, the number of times that a request of the other key started or
+    /// finished while the waiting key was queued for the same model.
     pub waited_behind: BTreeMap<(Scope, Scope), u64>,
     limit_indexes: BTreeMap<(ReachedLimitOwner, u8), usize>,
-    /// For each stream, its key, its pool and the indexes of its limits.
+    /// For each stream (one caller's requests for one model): its API key, its model's capacity pool, and the indexes
+    /// in `limits` of the limits that apply to it.
     streams: Vec<(Scope, PoolId, Vec<usize>)>,
-    /// For each pool and key, the number of waiting requests and the time since which the key has been waiting.
+    /// The API keys that have queued requests, by capacity pool. Each value is `(number of queued requests, time at
+    /// which the key started waiting)`.
     waiting: BTreeMap<PoolId, BTreeMap<Scope, (u64, u64)>>,
     contention_events: u64,
 }
@@ -34,7 +38,7 @@ pub struct LimitEffects {
 /// The usage and effects of one limit.
 #[derive(Clone, Debug)]
 pub struct LimitUse {
-    /// The limit that applies when no schedule overrides it.
+    /// The limit's owner, type and base value, ignoring any schedule that overrides it.
     pub limit: ReachedLimit,
     /// The peak usage: concurrent requests, usage in one minute or usage in one quota period, depending on the type of
     /// limit.
@@ -43,7 +47,7 @@ pub struct LimitUse {
     pub rejected: u64,
     /// The number of requests that waited for the limit and were then served.
     pub waited: u64,
-    /// The total wait time of the served requests.
+    /// The total time that requests waited for this limit before they were served.
     pub wait_us: u64,
     /// The number of days on which the limit rejected or delayed a request.
     pub days_hit: u64,
@@ -186,8 +190,8 @@ impl LimitEffects {
         }
     }
 
-    /// Records that a request of `stream` started or finished. Every key that is waiting for the same pool counts as
-    /// having waited behind it.
+    /// Records that a request of `stream` started or finished, and counts every API key that is queued for the same
+    /// model as having waited behind that stream's key.
     fn record_contention(&mut self, stream: usize, now_us: u64) {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };

@@ -1,28 +1,32 @@
 //! Estimates the duration of a leader round from the recorded decisions. Under a concurrency limit, each permit is idle
 //! for this long between two calls.
 
-/// The default duration, which is used until there is an estimate. `ROUND_US_MAX` is the maximum plausible duration.
+/// The time that the Raft leader is assumed to take for one round of admission decisions, until enough requests have
+/// been observed for an estimate. `ROUND_US_MAX` is the longest plausible round.
 const DEFAULT_ROUND_US: u64 = 2_000;
 const ROUND_US_MAX: u64 = 100_000;
 
-/// The minimum number of observations for an estimate.
+/// The minimum number of observed requests needed to estimate how long the leader takes for a round of admission
+/// decisions.
 const SAMPLES_MIN: usize = 20;
 
-/// The observations since the last estimate. Times are paired with the index of their pool.
+/// Collects request timings to estimate how long the Raft leader takes for one round of admission decisions. Contains
+/// the timings observed since the last estimate.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
-    /// The wait times of requests that waited only for the leader.
+    /// The wait times of requests that were delayed only by the leader's decision, not by a limit.
     pub(crate) waits_us: Vec<u64>,
-    /// The times at which calls finished.
+    /// The `(pool index, end time)` of each finished upstream request.
     pub(crate) ends: Vec<(usize, u64)>,
-    /// The admission time and the arrival time of each request that waited for a permit.
+    /// The `((pool index, admission time), arrival time)` of each request that waited for a concurrency permit.
     pub(crate) grants: Vec<((usize, u64), u64)>,
     last_estimate_us: Option<u64>,
 }
 
 impl Rounds {
-    /// Returns the recent duration of a round. If there are enough observations, this is the mean time from the end of
-    /// a call until its permit was granted again.
+    /// Estimates how long the leader recently took for one round of admission decisions. Uses the mean time between a
+    /// request finishing and its concurrency permit being granted again. With too few such samples, falls back to the
+    /// waits for the leader, and then to the previous estimate.
     pub(crate) fn estimate_us(&mut self) -> u64 {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();

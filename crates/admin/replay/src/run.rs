@@ -14,10 +14,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use store::usage::decisions::{ReachedLimit, ReachedLimitOwner};
 
-/// The interval at which a request rechecks whether running requests have left enough of a quota.
+/// The interval at which a request that is blocked by other requests' quota reservations checks whether enough quota
+/// has been released.
 const RECHECK_INTERVAL_US: u64 = 50_000;
 
-/// The state of one replay.
+/// One replay of recorded requests through a simulated cluster, under one set of limits.
 #[derive(Debug)]
 pub struct Run {
     cluster: SimulatedCluster,
@@ -33,38 +34,41 @@ pub struct Run {
     limit_effects: Option<LimitEffects>,
 }
 
-/// The results of a run.
+/// The results of replaying recorded requests under one set of limits.
 #[derive(Debug)]
 pub struct ReplayResult {
-    /// The outcomes for each stream.
+    /// The simulated outcomes for each stream (one caller's requests for one model), by stream index.
     pub tallies: Vec<Tally>,
-    /// The effects of the limits, if the run tracked them.
+    /// Statistics on how each limit affected requests. `None` unless the run was created with `tracks_effects`.
     pub limit_effects: Option<LimitEffects>,
 }
 
-/// A stream's base limits and effective limits, cached for one version of the schedules and one count of tenants handed
-/// over to the ledger.
+/// The limits of one stream (one caller's requests for one model): its base limits, and a cached copy with the active
+/// schedules applied. The cache is rebuilt when a schedule changes or a tenant leaves [`FastPathQuotas`].
 #[derive(Debug)]
 struct EffectiveLimits {
     base: StreamLimits,
     pool: PoolId,
     versions: Option<(u64, u64)>,
     tenants: Tenants,
-    /// The indexes of the stream's remaining tenants, which [`FastPathQuotas`] tracks.
+    /// The indexes in [`FastPathQuotas`] of the stream's tenants (key, user or team) whose quotas are tracked there.
+    /// These tenants are omitted from `tenants`.
     fast_path_tenants: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
 
-/// A request that is waiting for a decision.
+/// A replayed request that is waiting to be admitted or rejected.
 #[derive(Debug)]
 struct PendingRequest {
     arrival: Arrival,
-    /// The amount that the request currently tries to reserve.
+    /// The tokens and cost that the request is trying to reserve. The amount is lowered if the worst case does not fit
+    /// in a quota.
     spend: Spend,
     priority: u8,
     /// Whether the request has waited for quota that other requests had reserved.
     waited_for_quota: bool,
-    /// The tenants in [`FastPathQuotas`] that were omitted from the admission request.
+    /// The indexes of the request's tenants whose quotas [`FastPathQuotas`] tracks. Their limits were omitted from the
+    /// admission request.
     fast_path_tenants: Option<Rc<[usize]>>,
     /// The key of the request's timeout in `timers`.
     timer: (u64, u64),
@@ -75,17 +79,18 @@ struct Call {
     ticket: Ticket,
     used: Spend,
     stream: usize,
-    /// The call's reservation in the quotas that are far from exhaustion.
+    /// The quota that this request reserved in [`FastPathQuotas`], as `(tenant indexes, reserved amount)`. It is
+    /// released when the request finishes.
     fast_path_reservation: Option<(Rc<[usize]>, Spend)>,
 }
 
 #[derive(Debug)]
 enum Timer {
-    /// A call finishes.
+    /// An admitted request finishes.
     End(Box<Call>),
     /// A request reaches its maximum wait time.
     Timeout(WaitId),
-    /// A request rechecks a quota.
+    /// A request that is waiting for quota checks again whether enough is available.
     RecheckQuota(Box<PendingRequest>, Scope, QuotaKind),
 }
 
@@ -106,7 +111,8 @@ impl Run {
         }
     }
 
-    /// Registers the limits and priority of the next stream.
+    /// Registers the limits and priority of a stream (one caller's requests for one model). Streams must be added in
+    /// index order.
     pub fn add(&mut self, stream: StreamLimits) {
         let pool = self.cluster.pool(&stream.pool, stream.pool_limits);
         stream.tenants.iter().for_each(|tenant_limits| self.cluster.register_tenant(tenant_limits));
@@ -161,7 +167,8 @@ impl Run {
         ReplayResult { tallies: self.tallies, limit_effects: self.limit_effects }
     }
 
-    /// Processes the next event. Returns `false` without doing anything if that event is later than `until_us`.
+    /// Processes the next simulation event and returns `true`. Returns `false` without doing anything if that event is
+    /// later than `until_us`.
     fn step(&mut self, until_us: u64) -> bool {
         let cluster_due = self.cluster.next_us();
         let timer_due = self.timers.keys().next().map_or(u64::MAX, |timer| timer.0);
@@ -281,8 +288,9 @@ impl Run {
         }
     }
 
-    /// Handles a request whose worst-case usage does not fit in a quota. As in `api/src/quota_shortfall.rs`, the
-    /// request reserves less, waits for running requests or is rejected.
+    /// Handles a request whose worst-case usage exceeds the remaining quota. The request retries with a smaller
+    /// reservation, waits for running requests to release quota, or is rejected. This mirrors the production logic in
+    /// `api/src/quota_shortfall.rs`.
     fn handle_shortfall(&mut self, mut pending: PendingRequest, scope: Scope, kind: QuotaKind) {
         let size = pending.arrival.size;
         let now_us = self.cluster.now_us;
@@ -370,7 +378,8 @@ impl Run {
         }
     }
 
-    /// Returns the pool limit that is blocking a request, if the run tracks the effects of limits.
+    /// Returns the owner and type of the model limit that is blocking `pending`. Returns `None` if there is none, or if
+    /// the run does not track the effects of limits.
     fn blocking_limit(
         &self,
         pending: &PendingRequest,
@@ -390,8 +399,8 @@ impl Run {
 }
 
 impl EffectiveLimits {
-    /// Refreshes the effective limits and priority if the schedules have changed or tenants have been handed over to
-    /// the ledger.
+    /// Recomputes the cached limits and priority if the schedules have changed or a tenant has left `fast_path` since
+    /// the last call.
     fn refresh(&mut self, cluster: &SimulatedCluster, fast_path: &FastPathQuotas) {
         let rules = cluster.state.time_rules();
         let versions = (rules.version(), fast_path.handed_over);

@@ -18,24 +18,29 @@ use std::sync::Arc;
 const NODE: NodeId = NodeId(1);
 const TERM: u64 = 1;
 const MINUTE_US: u64 = 60_000_000;
-/// The time on the node's boot clock at the start of a run.
+/// The simulated node's uptime at the start of a replay.
 const INITIAL_UPTIME_US: u64 = 10_000_000;
 
-/// The minimum delay until the next lease check, as on a real node. `LEASE_CHECK_US_MAX` is the maximum delay.
+/// The minimum interval at which the simulated node checks whether a lease message to the leader is due, as on a real
+/// node. `LEASE_CHECK_US_MAX` is the maximum interval.
 const LEASE_CHECK_US_MIN: u64 = 20_000;
 const LEASE_CHECK_US_MAX: u64 = 100_000;
-/// The time that the leader pauses after an empty round.
+/// How long the simulated leader pauses after a round of admission decisions that produced no log entry.
 const EMPTY_ROUND_US: u64 = 1_000;
-/// The number of operations at which an entry might have left further operations for the next entry.
+/// The number of operations at which a log entry is considered full. More operations may be pending after a full entry,
+/// so the simulated leader skips its usual pause.
 const FULL_ENTRY_OPS: usize = 100;
-/// The number of waiting requests for which a step grows by one base step length.
+/// The simulation step grows by one `Setup::step_us` for every this many queued requests, because long queues are
+/// expensive to process and change slowly.
 const WAITERS_PER_STEP: u64 = 150;
-/// The maximum length of a step, as a multiple of [`Setup::step_us`].
+/// The maximum factor by which the interval between node and leader exchanges can grow beyond [`Setup::step_us`] when
+/// many requests are queued.
 pub const STEPS_MAX: u64 = 5;
-/// The maximum request duration. It affects only the permits of lost processes, and a replay never loses a process.
+/// The maximum request duration configured for simulated pools. The value is irrelevant, because it only determines
+/// when a crashed node's permits are reclaimed, and no node crashes in a replay.
 const REQUEST_US_MAX: u64 = 3_600_000_000;
 
-/// The settings for a whole run.
+/// The settings of a replay that stay the same for its whole duration.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The leader's scheduling configuration.
@@ -46,16 +51,18 @@ pub struct Setup {
     pub rules: Vec<(TimeRule, Hours)>,
     /// The calendar that determines when quotas reset.
     pub calendar: Calendar,
-    /// The minimum interval between exchanges of the node and the leader, or 0 to exchange messages as often as in
-    /// production.
+    /// The minimum interval between message exchanges of the simulated node and the leader, or 0 to exchange messages
+    /// as often as in production.
     ///
     /// These messages are most of the work of a run. The interval grows while many requests are waiting.
     pub step_us: u64,
-    /// The assumption that is used for all uncertain values.
+    /// Whether the replay uses the likely, low or high estimate for uncertain values, such as the response length of a
+    /// request that was never served.
     pub estimate_bias: EstimateBias,
 }
 
-/// The simulated cluster. Its times are on the wall clock of the recorded requests.
+/// A simulated single-node cluster that runs the production admission logic. Its timestamps use the same wall clock as
+/// the recorded requests.
 #[derive(Debug)]
 pub(crate) struct SimulatedCluster {
     pub(crate) setup: Setup,
@@ -65,27 +72,29 @@ pub(crate) struct SimulatedCluster {
     clock: LedgerClock,
     origin_us: u64,
     pub(crate) now_us: u64,
-    /// The duration of a leader round.
+    /// The time that the simulated leader takes to process and commit one round of admission requests.
     pub(crate) round_us: u64,
     /// The number of waiting requests.
     pub(crate) waiting: usize,
-    /// In a stepped run, the number of waiting requests that would have left the queue by the end of the step. It is
-    /// estimated as the number decided after the previous step.
+    /// The number of queued requests that would already have left the queue if messages were not delayed by
+    /// `Setup::step_us`. The queue may exceed its maximum depth by this number, which is estimated as the number of
+    /// requests decided in the previous step.
     pub(crate) expected_departures: usize,
-    /// The contacts that the leader has not processed yet.
+    /// The messages from the node that the leader has not processed yet.
     contacts: Vec<NodeMessage>,
-    /// The replies of the round in progress, which arrive at `replies_due_us`.
+    /// The leader's replies that are in transit to the node, which receives them at `replies_due_us`.
     replies: Vec<Reply>,
     replies_due_us: u64,
-    /// In a stepped run, the time until which the node sends no messages.
+    /// The time until which the node holds back its messages, so that they are batched according to `Setup::step_us`.
     paused_until_us: u64,
-    /// The earliest time at which the leader can start a round.
+    /// The earliest time at which the leader can start its next round of admission decisions.
     leader_free_us: u64,
-    /// The time at which a round is due even without a message.
+    /// The time at which the leader must run a round of admission decisions even if no message has arrived.
     wake_us: u64,
-    /// The time of the node's next lease check.
+    /// The next time at which the node checks whether a lease message to the leader is due.
     lease_check_us: u64,
-    /// The time of the next calendar check.
+    /// The next time at which the simulation checks whether a new quota period has started or the active schedules have
+    /// changed.
     calendar_check_us: u64,
     pools_version: u64,
 }
@@ -129,7 +138,7 @@ impl SimulatedCluster {
         cluster
     }
 
-    /// Returns the time on the node's boot clock.
+    /// Returns the current simulated time as the node's uptime.
     pub(crate) fn boot(&self) -> BootTime {
         BootTime(self.now_us - self.origin_us)
     }
@@ -145,7 +154,8 @@ impl SimulatedCluster {
         pool.id
     }
 
-    /// Registers a tenant's base limits with the schedules, if any schedule refers to the tenant.
+    /// Stores the `base` limits of a key, user or team in the schedule state, which needs them to compute the effective
+    /// limits. Does nothing unless a schedule refers to that tenant.
     pub(crate) fn register_tenant(&mut self, base: &TenantLimits) {
         let known = self.state.time_rules().effective_limits(base.scope);
         if known.is_some_and(|known| known.store_version() < base.version) {
@@ -159,7 +169,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Returns the time for which the node and the leader pause after a round.
+    /// Returns how long the simulated node and leader pause after each round of admission decisions.
     ///
     /// The pause grows with the queue, because each round examines all waiting requests and a long queue changes
     /// slowly.
@@ -175,7 +185,8 @@ impl SimulatedCluster {
         round_us.min(replied_us).min(self.lease_check_us.max(self.paused_until_us)).min(self.calendar_check_us)
     }
 
-    /// Processes the events that are due, and returns the leader's decisions on waiting requests.
+    /// Processes the cluster events that are due at `now_us`, and returns the admission decisions that the node
+    /// received for queued requests.
     pub(crate) fn step(&mut self) -> Vec<(WaitId, WaitOutcome)> {
         if self.now_us >= self.calendar_check_us {
             self.advance_calendar();
@@ -201,7 +212,8 @@ impl SimulatedCluster {
         decided
     }
 
-    /// Sends the node's urgent messages. Call this after every operation on the lease holder.
+    /// Sends the node's next message to the leader if it is urgent, and schedules the next check for messages. Call
+    /// this after every operation on `holder`.
     pub(crate) fn send(&mut self) {
         if self.now_us < self.paused_until_us {
             self.lease_check_us = self.lease_check_us.min(self.paused_until_us);
@@ -228,13 +240,13 @@ impl SimulatedCluster {
         self.wake_us = wake.map_or(u64::MAX, |wake| wake.0.saturating_add(self.origin_us));
     }
 
-    /// Commits an entry with `ops`.
+    /// Applies `ops` to the simulated cluster state as one committed Raft log entry.
     pub(crate) fn apply(&mut self, ops: Vec<Op>) -> ApplyResult {
         let at = LogPos { term: TERM, index: self.state.last_applied().index + 1 };
         self.state.apply(at, &Entry { proposer_term: TERM, stamp: self.clock.stamp(self.boot()), ops })
     }
 
-    /// Commits an entry with `ops`, unless `ops` is empty.
+    /// Applies `ops` to the simulated cluster state as one committed Raft log entry, unless `ops` is empty.
     pub(crate) fn apply_if_any(&mut self, ops: Vec<Op>) {
         if !ops.is_empty() {
             self.apply(ops);
@@ -245,7 +257,8 @@ impl SimulatedCluster {
         self.apply(vec![Op::TimeRules { change, by: "".into() }]);
     }
 
-    /// Starts the quota periods and schedules that are due. All of them start on a minute boundary.
+    /// Starts any new quota periods and updates the set of active schedules for the current time. The next check is at
+    /// the next full minute, because both change only on minute boundaries.
     fn advance_calendar(&mut self) {
         self.calendar_check_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
         let current = self.setup.calendar.windows(self.now_us);

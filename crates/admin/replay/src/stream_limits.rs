@@ -5,21 +5,22 @@ use ledger::state::TimeRules;
 use std::sync::Arc;
 use store::identity::Tier;
 
-/// The limits and priority that apply to one stream.
+/// The limits and priority that a replay applies to one stream (one caller's requests for one model).
 #[derive(Clone, Debug)]
 pub struct StreamLimits {
-    /// The label of the stream's pool.
+    /// The name of the capacity pool whose rate and concurrency limits apply to the stream's model.
     pub pool: Arc<str>,
-    /// The limits of the pool when no schedule overrides them.
+    /// The model's rate and concurrency limits when no schedule overrides them.
     pub pool_limits: PoolLimits,
-    /// The stream's API key.
+    /// The API key that sent the requests.
     pub key: Scope,
-    /// The base limits of the stream's key, user and team, and their quotas for the stream's model. Tenants without any
-    /// limits are included.
+    /// The limits of the caller's API key, user and team before schedules are applied, including their quotas for the
+    /// requested model. A key, user or team without limits is still listed.
     pub tenants: Vec<TenantLimits>,
     /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
-    /// The quota usage at the start of the run, for the tenants that no earlier stream includes.
+    /// The quota that the stream's key, user and team had already used when the replay starts. To avoid double
+    /// counting, a tenant is listed only in the first stream that it belongs to.
     pub prior_usage: Vec<PriorUsage>,
 }
 
@@ -41,14 +42,14 @@ pub struct PriorUsage {
     pub limits: TenantLimits,
     /// The type of the quota.
     pub kind: QuotaKind,
-    /// The quota period in which the usage occurred.
+    /// The number that identifies the quota period, e.g. the day or month, in which the usage occurred.
     pub window: u64,
-    /// The amount used.
+    /// The amount used, in the quota's unit: tokens, requests or nano-USD.
     pub used: u64,
 }
 
 impl KeyPriority {
-    /// Returns the settings after applying the active schedules.
+    /// Returns these priority settings with the default priority that the active schedules set for the API key `key`.
     ///
     /// A schedule for the key takes precedence. Otherwise, a schedule for the key's tier applies, unless the key's
     /// priority differs from the tier's.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// The binary precision of the wait time histogram, which is accurate to one part in 128.
+/// The number of bits after the leading one that are kept when a wait time is rounded for the histogram. Seven bits
+/// give an error below one part in 128.
 const PRECISION_BITS: u32 = 7;
 
 /// The counts, wait times and cost of a set of requests.
@@ -16,7 +17,8 @@ pub struct Tally {
     pub waited: u64,
     /// The total wait time of the served requests.
     pub wait_us: u64,
-    /// The number of requests that were served with an estimated response.
+    /// The number of served requests whose usage and duration had to be estimated, because they were not served in
+    /// production.
     pub estimated: u64,
     /// The number of requests that waited under a concurrency limit or were rejected by such a limit.
     pub concurrency_limited: u64,

@@ -8,63 +8,69 @@
 use ledger::model::Spend;
 use store::usage::decisions::{Amounts, CallDetails, RequestSize};
 
-/// The factor by which the weight of earlier calls decays with each new call. The three constants apply to a stream, a
-/// prompt class and a whole model.
+/// The decay factor of the moving averages for one stream (one caller's requests for one model): each new request
+/// multiplies the weight of earlier ones by it. The next two constants do the same for a prompt size class and for a
+/// whole model.
 const STREAM_DECAY: f64 = 0.999;
 const CLASS_DECAY: f64 = 0.99;
 const MODEL_DECAY: f64 = 0.995;
 
-/// The assumed systematic error of estimated responses. On the Azure trace of 2023, their sum is typically off by 2%.
+/// The assumed relative error of estimated response lengths, used for their error margins. On the 2023 Azure LLM trace,
+/// the sum of the estimates is typically off by 2%.
 const SYSTEMATIC_ERROR: f64 = 0.05;
 
-/// The reciprocal of the relative uncertainty of request durations. When permits are exhausted, this uncertainty
-/// changes the wait times of a key that barely gets its share by 20%.
+/// The divisor that gives the uncertainty of a request's duration (1/200, or 0.5%). Under a saturated concurrency
+/// limit, even this small error changes wait times by 20% for an API key that barely gets its share.
 const DURATION_ERROR_DIVISOR: u64 = 200;
 
-/// The number of prompt size classes, with four classes per doubling. A class has little influence until it has
-/// `CLASS_CALLS` calls.
+/// The number of buckets into which prompts are grouped by size, with four buckets per doubling of the token count. A
+/// bucket's own statistics have little weight until it has seen `CLASS_CALLS` requests.
 const CLASSES: usize = 96;
 const CLASS_CALLS: f64 = 2.0;
 
-/// The multiple of the variance of a stream's mean that is attributed to chance. A stream is treated like all others
-/// unless it differs by more than that.
+/// Scales how much of the difference between a caller's mean response length and the model's is treated as random
+/// noise. The difference is ignored unless its square exceeds this multiple of the mean's variance.
 const NOISE_FACTOR: f64 = 2.0;
 
-/// The assumed duration of a call to a model for which no call has been observed.
+/// The assumed duration of a request if no request to its model has been observed yet.
 const DEFAULT_DURATION_US: u64 = 1_000_000;
 
-/// The properties of a request that an estimate depends on.
+/// The properties of a request from which its usage and duration are estimated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestFeatures {
     pub(crate) size: RequestSize,
-    /// The prices of 1,000 input tokens and 1,000 output tokens.
+    /// The `[input, output]` prices in nano-USD per 1,000 tokens, or `None` if the model has no price.
     pub(crate) price: Option<[u64; 2]>,
     /// The fraction of the reserved output tokens that responses to similar prompts use. See [`PromptSizeStats`].
     pub(crate) output_fraction: f64,
 }
 
-/// The fraction of the reserved output tokens that a model's responses use, by prompt size. The prompt size
-/// distinguishes different workloads.
+/// Tracks what fraction of their reserved output tokens a model's responses actually use. The statistics are grouped by
+/// prompt size, which tends to separate different workloads.
 #[derive(Clone, Debug)]
 pub(crate) struct PromptSizeStats {
-    /// For each class, the weighted sums of calls, reserved output tokens and used output tokens. The last element
-    /// covers all classes.
+    /// For each prompt size bucket, the exponentially decayed sums of `[requests, reserved output tokens, used output
+    /// tokens]`. The last element covers all buckets.
     sums: Vec<[f64; 3]>,
-    /// The expected and the actual output tokens of recent responses.
+    /// The exponentially decayed sums of `[expected, actual]` output tokens over the model's recent responses.
     recent: [f64; 2],
 }
 
-/// Weighted sums over served calls.
+/// Exponentially decayed sums over served requests, used to estimate the usage and duration of requests that were never
+/// served.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UsageStats {
     calls: f64,
-    /// The input tokens, output tokens and cost that were expected without knowledge of these calls. `charged` has the
-    /// actual values.
+    /// The decayed sums of the `[input tokens, output tokens, cost]` that were predicted for the served requests
+    /// without using these statistics. `charged` has the actual values, and the ratio of the two corrects future
+    /// estimates.
     expected: [f64; 3],
     charged: [f64; 3],
-    /// The weighted sum of the squared deviations of the response lengths from the stream's expected length.
+    /// The decayed sum of the squared differences between actual and predicted output tokens, which measures how noisy
+    /// the response lengths are.
     squared_deviations: f64,
-    /// The sum of the durations. This and the next two sums feed a linear regression of duration on response length.
+    /// The decayed sum of request durations in microseconds. Together with `output_squared` and
+    /// `output_times_duration`, it feeds a linear regression of duration on output tokens.
     duration: f64,
     output_squared: f64,
     output_times_duration: f64,
@@ -75,14 +81,14 @@ pub(crate) struct UsageStats {
 pub struct ErrorMargin {
     /// The uncertainty of the number of output tokens.
     pub output_tokens: u64,
-    /// The cost of those output tokens.
+    /// The uncertainty of the cost, which results from the uncertain number of output tokens.
     pub cost_nano_usd: u64,
-    /// The time to generate those output tokens.
+    /// The uncertainty of the duration, which results from the uncertain number of output tokens.
     pub duration_us: u64,
 }
 
-/// The assumption that a run makes about uncertain values, which are the estimated responses and the time for which
-/// permits are held.
+/// Selects the likely, low or high estimate for the values that a replay cannot know exactly: the responses to requests
+/// that were never served, and how long concurrency permits are held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EstimateBias {
     /// The estimates are used unchanged.
@@ -97,7 +103,8 @@ pub enum EstimateBias {
 }
 
 impl EstimateBias {
-    /// Returns the usage and duration of a request under this assumption.
+    /// Returns a request's usage and duration in microseconds, moved down or up by their uncertainty according to this
+    /// bias.
     pub(crate) fn apply(self, used: Spend, duration_us: u64, error_margin: ErrorMargin) -> (Spend, u64) {
         let moved = match self {
             Self::Likely => return (used, duration_us),
@@ -113,8 +120,8 @@ impl EstimateBias {
         (used, moved(duration_us, error_margin.duration_us + duration_us / DURATION_ERROR_DIVISOR))
     }
 
-    /// Returns the duration of a leader round under this assumption. With different limits, the leader's load differs
-    /// from the recorded load.
+    /// Scales `seen_us`, the observed time for one round of the leader's admission decisions, according to this bias.
+    /// The time is uncertain because different limits put a different load on the leader.
     pub(crate) fn round_us(self, seen_us: u64) -> u64 {
         match self {
             Self::Likely => seen_us,
@@ -135,8 +142,8 @@ impl PromptSizeStats {
         (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
     }
 
-    /// Updates the statistics with a call from a stream whose responses are `relative_length` times as long as those of
-    /// other streams.
+    /// Adds a served request to the statistics. `relative_length` is the caller's typical response length relative to
+    /// other callers, and is factored out so that one caller does not skew the model's statistics.
     pub(crate) fn record(&mut self, size: &RequestSize, relative_length: f64, called: &CallDetails) {
         let reserved = size.reserved.output_tokens as f64 * relative_length;
         let used = called.charged.output_tokens as f64;
@@ -164,8 +171,8 @@ impl PromptSizeStats {
         if reserved == 0.0 { of_all } else { (calls * used / reserved + CLASS_CALLS * of_all) / (calls + CLASS_CALLS) }
     }
 
-    /// Returns the ratio of actual to expected length for recent responses. This corrects for the statistics of
-    /// individual classes and streams, which are updated less often.
+    /// Returns the ratio of actual to expected output tokens over the model's recent responses. Estimates are
+    /// multiplied by this ratio, because the statistics per prompt size and per caller follow trends more slowly.
     fn drift(&self) -> f64 {
         let [expected, used] = self.recent;
         if expected > 0.0 { used / expected } else { 1.0 }
@@ -178,7 +185,8 @@ impl RequestFeatures {
         [prompt, output * self.output_fraction]
     }
 
-    /// Returns the cost of these input and output tokens. If the request has no token price, returns its expected cost.
+    /// Returns the cost in nano-USD of `prompt` input tokens and `output` output tokens. If the model has no token
+    /// price, returns the request's recorded cost estimate instead.
     fn cost(&self, [prompt, output]: [f64; 2]) -> f64 {
         let listed =
             self.price.map_or(0.0, |[read, written]| (prompt * read as f64 + output * written as f64) / 1_000.0);
@@ -204,13 +212,14 @@ impl UsageStats {
         add(&mut self.output_times_duration, output * took);
     }
 
-    /// Returns the length of these responses relative to other responses to similar prompts.
+    /// Returns the ratio of the recorded requests' output tokens to the number that is typical for prompts of their
+    /// size, or 1 if there is no data.
     pub(crate) fn relative_length(&self) -> f64 {
         if self.expected[1] > 0.0 { self.charged[1] / self.expected[1] } else { 1.0 }
     }
 
-    /// Returns the factor that removes the random part of the difference between this stream's response length and the
-    /// length in `all`.
+    /// Returns a factor that pulls this caller's estimated response length toward the model-wide average in `all`, to
+    /// the extent that their difference could be random noise.
     ///
     /// Source: James and Stein, "Estimation with quadratic loss", 1961.
     pub(crate) fn shrinkage_factor(&self, all: &Self) -> f64 {
@@ -223,13 +232,14 @@ impl UsageStats {
         1.0 - by_chance * difference / relative_length
     }
 
-    /// Returns whether the weighted number of observed calls is at least `calls`.
+    /// Returns whether at least `calls` requests have been recorded, with older requests counting less because of
+    /// decay.
     pub(crate) fn has_samples(&self, calls: f64) -> bool {
         self.calls >= calls
     }
 
-    /// Estimates the usage and duration of a request. If no call has been observed, the estimate is everything that the
-    /// request asked for.
+    /// Estimates the usage of a request and its duration in microseconds. If no requests have been recorded, assumes
+    /// that the request uses everything that it reserved.
     pub(crate) fn estimate(&self, features: &RequestFeatures) -> (Spend, u64) {
         let scale = |at: usize, baseline: f64| {
             if self.expected[at] > 0.0 { baseline * self.charged[at] / self.expected[at] } else { baseline }
@@ -272,7 +282,7 @@ impl UsageStats {
     }
 }
 
-/// Returns the numbers of input tokens and output tokens.
+/// Splits `amounts` into `[input tokens, output tokens]`.
 fn split_tokens(amounts: Amounts) -> [f64; 2] {
     [amounts.tokens.saturating_sub(amounts.output_tokens), amounts.output_tokens].map(|tokens| tokens as f64)
 }

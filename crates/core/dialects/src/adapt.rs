@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-/// The maximum total size of the stop sequences that the gateway enforces itself. The gateway searches every response
-/// chunk for each sequence.
+/// The maximum total size of the stop sequences that the gateway enforces on behalf of a provider. The size is limited
+/// because every response chunk is searched for each sequence.
 const STOP_BYTES_MAX: usize = 1_024;
 
 /// The instruction that requests JSON output from a model that has no JSON mode.
@@ -23,7 +23,8 @@ const JSON_INSTRUCTION: &str = "Answer with one JSON object and nothing else.";
 const CONTINUE_PROMPT: &str =
     "<system-reminder>\nGo on right where your last message ends, and repeat nothing of it.\n</system-reminder>";
 
-/// The placeholder for a tool result that contained only images or documents, which are moved after the result.
+/// The text that fills a tool result that would otherwise be empty, after its images and documents were moved out for a
+/// provider that does not accept them in tool results.
 const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 
 /// The rewrites that were applied to a request and must be reversed in the response.
@@ -31,9 +32,11 @@ const ATTACHMENT_PLACEHOLDER: &str = "See the attachment below.";
 pub struct Rewrites {
     /// The renamed tools, as pairs of the upstream name and the client's name.
     renamed_tools: Vec<(String, String)>,
-    /// The provider that signs the reasoning and the client's API family, if the two use different signatures.
+    /// The upstream provider's name and the client's API family, set only if the upstream uses a different API family.
+    /// Reasoning signatures in the response are then tagged with the provider that issued them.
     signed_by: Option<(&'static str, Family)>,
-    /// The forced tool whose arguments the model generates as structured output instead of a tool call.
+    /// The name of the tool that the client forced, if the model does not support forced tool use. The model generates
+    /// the arguments as structured output, which is converted back to a call of this tool.
     forced_tool: Option<String>,
     /// The stop sequences that the model does not support and that the gateway enforces itself.
     pub(crate) stop_sequences: Vec<String>,
@@ -74,12 +77,14 @@ impl Rewrites {
 pub(crate) struct Adaptation {
     /// The rewrites to reverse in the response.
     pub(crate) rewrites: Rewrites,
-    /// The names of the omitted fields. `changed` lists the fields that were changed irreversibly.
+    /// The names of the request fields that were dropped because the model does not support them. `changed` lists the
+    /// fields that were modified in a way that is not reversed in the response.
     pub(crate) omitted: Vec<Cow<'static, str>>,
     pub(crate) changed: Vec<&'static str>,
 }
 
-/// Adapts a request to its model.
+/// Rewrites `request` so that it uses only features that the model in `profile` supports. `from` is the client's API
+/// family, and `to` is the provider's.
 ///
 /// # Errors
 /// Returns an error that names the feature if the client depends on one that the model does not support.
@@ -212,8 +217,9 @@ fn add_system_text(request: &mut Request, text: &str) {
     }
 }
 
-/// Converts later system messages to user content at the same position. This keeps the prompt prefix stable across
-/// turns, which provider caches rely on.
+/// Converts system messages that appear after the start of the conversation to user messages, for providers that accept
+/// a system prompt only at the start. They stay in place, so that the prompt prefix remains stable for the provider's
+/// cache.
 fn demote_late_system_turns(request: &mut Request) {
     let turns = std::mem::take(&mut request.turns);
     let mut has_started = false;
@@ -248,7 +254,8 @@ fn hoist_result_media(parts: &mut Vec<Part>) {
     parts.splice(after_results..after_results, images);
 }
 
-/// Renames tools whose names the provider would reject. The new names are the same in every turn.
+/// Renames tools whose names the provider would reject, and records the original names in `rewrites`. The new names are
+/// deterministic, so they stay the same across the requests of a conversation.
 fn rename_tools(request: &mut Request, max_len: usize, rewrites: &mut Rewrites) {
     for tool in &mut request.tools {
         if let Some(short) = sanitize_name(&tool.name, max_len) {
@@ -270,8 +277,8 @@ fn rename_tools(request: &mut Request, max_len: usize, rewrites: &mut Rewrites) 
     }
 }
 
-/// Replaces IDs that the provider would reject in both tool calls and tool results. The provider's own IDs are
-/// unchanged.
+/// Replaces tool call IDs that the provider would reject, in both the calls and their results. Valid IDs, which include
+/// those that the provider generated, are unchanged.
 fn rename_calls(request: &mut Request, max_len: usize) {
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
         if let Part::ToolUse(ToolUse { id, .. }) | Part::ToolResult { id, .. } = part

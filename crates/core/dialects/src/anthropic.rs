@@ -35,7 +35,8 @@ impl FieldNames for MessagesFields {
     }
 }
 
-/// Parses the outline of a Messages request.
+/// Parses only the parts of an Anthropic Messages request that the gateway needs for routing and limits, such as the
+/// model and `max_tokens`.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -47,7 +48,8 @@ pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     Ok(outline)
 }
 
-/// Parses the outline of a token counting request, which does not require `max_tokens`.
+/// Parses only the parts of an Anthropic token counting request that the gateway needs for routing and limits. Unlike a
+/// Messages request, it does not require `max_tokens`.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 const PREFIX: &str = "x-anthropic-billing-header:";
 
-/// Removes the billing header line from a parsed request.
+/// Removes the `x-anthropic-billing-header:` line, which Claude Code adds to the system prompt, from a parsed request.
 pub(crate) fn remove(request: &mut Request) {
     for turn in request.turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain(|part| !matches!(part, Part::Text(text) if has_prefix(text.as_json())));
@@ -20,13 +20,15 @@ pub(crate) fn remove(request: &mut Request) {
     request.turns.retain(|turn| turn.role != Role::System || !turn.parts.is_empty());
 }
 
-/// Returns whether a passthrough request body may contain the billing header line.
+/// Returns whether a raw request body contains the text `x-anthropic-billing-header:`. This quick check avoids parsing
+/// most bodies.
 pub(crate) fn may_be_present(body: &[u8]) -> bool {
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PREFIX));
     FINDER.find(body).is_some()
 }
 
-/// Returns a passthrough request body without the billing header line, or `None` if the body has no such line.
+/// Returns a copy of a raw request body without Claude Code's `x-anthropic-billing-header:` line in the system prompt.
+/// Returns `None` if the body does not contain that text or cannot be parsed.
 pub(crate) fn strip_from_body(body: &[u8]) -> Option<Vec<u8>> {
     if !may_be_present(body) {
         return None;

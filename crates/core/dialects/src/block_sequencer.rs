@@ -5,7 +5,8 @@
 use crate::chat::Event;
 use std::collections::VecDeque;
 
-/// The open block and the buffered blocks, keyed by the upstream's block index.
+/// Reorders the events of interleaved content blocks so that blocks are emitted one at a time. One block is open and
+/// the others are buffered, each identified by the upstream's block index.
 #[derive(Debug, Default)]
 pub(crate) struct BlockSequencer {
     open: Option<u64>,

@@ -14,11 +14,11 @@ use std::hash::{Hash, Hasher};
 /// The maximum number of cache breakpoints that Anthropic accepts.
 const BREAKPOINTS_MAX: usize = 4;
 
-/// The `cache_control` value that caches a prefix for five minutes after its last use.
+/// The `cache_control` value that makes Anthropic cache a prompt prefix for five minutes after its last use.
 const EPHEMERAL_CONTROL: &str = r#"{"type":"ephemeral"}"#;
 
-/// Removes the client's cache breakpoints that the provider would not accept. For Anthropic, keeps the first
-/// breakpoint, which covers the system prompt, and the last ones.
+/// Removes the client's prompt cache breakpoints that the provider `to` would not accept. Anthropic allows four, so the
+/// first (which covers the system prompt) and the last three are kept. For other providers, all are removed.
 pub(crate) fn limit(request: &mut Request, to: Family) {
     let count = request.turns.iter().flat_map(|turn| &turn.parts).filter(|part| is_breakpoint(part)).count();
     let mut seen = 0;
@@ -61,7 +61,8 @@ fn is_breakpoint(part: &Part) -> bool {
     matches!(part, Part::CacheBreakpoint(_))
 }
 
-/// Hashes the prefix that requests from the same application share: the model, the tools and the system prompt.
+/// Hashes the model, tools and system prompt of a request. Requests from the same application share these, so a
+/// repeated hash means that the prefix is worth caching.
 fn prefix_hash(request: &Request, model: &str) -> u64 {
     let mut hash = HighwayHasher::default();
     model.hash(&mut hash);

@@ -9,7 +9,8 @@ use crate::{Reader, Wire};
 use bytes::Bytes;
 use memchr::memmem;
 
-/// The top-level fields that let a model take actions or read server-side state.
+/// The top-level request fields that let a model take actions or read server-side state. A request that uses any of
+/// them is not cached.
 const STATEFUL_FIELDS: [&str; 13] = [
     "tools",
     "functions",
@@ -26,8 +27,8 @@ const STATEFUL_FIELDS: [&str; 13] = [
     "audio",
 ];
 
-/// The names, at any depth, that refer to external content. Text cannot contain these patterns, because its quotes are
-/// escaped.
+/// The quoted JSON names that indicate a reference to external content, which makes a request uncacheable. A plain byte
+/// search finds them at any depth and cannot match message text, in which quotes are escaped.
 const EXTERNAL_REFERENCES: [&str; 7] = [
     "\"file_id\"",
     "\"file_url\"",
@@ -38,10 +39,13 @@ const EXTERNAL_REFERENCES: [&str; 7] = [
     "\"uri\"",
 ];
 
-/// The fields whose value is either a URL or inline data.
+/// The quoted JSON field names whose value is either a URL or an inline `data:` URL. A request is cacheable only if all
+/// such values are inline.
 const URL_FIELDS: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
-/// Returns the reason that a response depends on more than the request itself, or `None` if it does not.
+/// Returns why the response to a request must not be cached, or `None` if it may be. The reason is the name of a
+/// stateful request field, `file` for external content, `kind` for an uncacheable endpoint type, or `body` for invalid
+/// JSON.
 pub fn uncacheable_reason(outline: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     if outline.kind.is_some_and(|kind| !kind.is_cacheable) {
         return Some("kind");
@@ -60,20 +64,21 @@ pub fn uncacheable_reason(outline: &RequestOutline, body: &[u8]) -> Option<&'sta
     at_top.or((names_file || URL_FIELDS.iter().any(is_address)).then_some("file"))
 }
 
-/// The properties of a response as it was sent to the client.
+/// Describes how a response was sent to the client, which is needed to decide whether the response may be cached.
 #[derive(Clone, Copy, Debug)]
 pub struct SentResponse {
     /// The client's wire format.
     pub wire: Wire,
     /// Whether the response was streamed.
     pub is_stream: bool,
-    /// Whether the output token limit was lower than the client requested.
+    /// Whether the gateway lowered the output token limit below the client's requested value.
     pub is_cap_lowered: bool,
 }
 
 impl SentResponse {
-    /// Returns whether the response completed normally: without an error or a tool call, not withheld, and not
-    /// truncated by a lowered limit.
+    /// Returns whether the response `body` ended normally and may therefore be cached. It must contain no error, tool
+    /// call or refusal, and must not have been cut off by a content filter or by an output limit that the gateway
+    /// lowered.
     pub fn is_complete(&self, body: &Bytes) -> bool {
         let mut seen = EventCollector { reader: Reader::new(self.wire, ""), events: Vec::new(), is_malformed: false };
         let has_turns = !self.wire.is_embedding();

@@ -40,7 +40,8 @@ pub struct RequestParams {
     pub output_max: Option<u64>,
     /// The number of choices requested, at least 1.
     pub choices: u64,
-    /// The reasoning tokens that the client allows in addition to the output, used if no limit covers both.
+    /// The reasoning token budget that the client requested. It is allowed on top of the output tokens if the request
+    /// has no limit that covers both.
     pub thinking_tokens: u64,
     /// The requested OpenAI service tier.
     pub service_tier: RequestedTier,
@@ -52,9 +53,9 @@ pub enum RequestedTier {
     /// The field is omitted, or is `auto`, `default` or any other value.
     #[default]
     Standard,
-    /// The highest priority that the API key allows.
+    /// The client requested `priority`, so the request gets the highest priority that its API key allows.
     Priority,
-    /// Two priority levels lower than usual.
+    /// The client requested `flex`, so the request's priority is two levels lower than usual.
     Flex,
 }
 
@@ -63,7 +64,8 @@ pub enum RequestedTier {
 pub struct RequestChanges<'a> {
     /// The upstream model name.
     pub model: &'a str,
-    /// The output token limit per choice to add if the client set none. `None` if no limit was chosen.
+    /// The output token limit per choice to add to a request in which the client set none. `None` if the gateway did
+    /// not choose a limit.
     pub output_max: Option<u64>,
     /// The name of the Chat Completions field that carries the output token limit.
     pub output_field: &'a str,
@@ -92,7 +94,7 @@ pub trait RecentPrefixes: std::fmt::Debug {
     fn check_and_record(&self, hash: u64) -> bool;
 }
 
-/// A summary of the response observed so far.
+/// The token usage and completion state of an upstream response, accumulated as its events arrive.
 #[derive(Debug)]
 pub struct ResponseSummary {
     /// The last usage that the upstream reported.
@@ -107,14 +109,15 @@ pub struct ResponseSummary {
     pub output_meter: Meter,
     /// The billing details other than tokens.
     pub(crate) extras: BillingExtras,
-    /// Provider-run tools that the stream has announced.
+    /// The number of calls to provider-run tools, such as web search, that the stream has started so far. These calls
+    /// are billed even if the stream ends before its final usage report.
     tools_started: HostedCalls,
     /// The size of the stream's audio chunks, in bytes of base64.
     pub(crate) audio_bytes: u64,
 }
 
 impl ResponseSummary {
-    /// Creates an empty summary that counts output tokens with `written`.
+    /// Creates an empty summary that uses the meter `written` to count output tokens.
     pub fn new(written: Meter) -> Self {
         Self {
             usage: None,
@@ -170,7 +173,8 @@ impl ResponseSummary {
     }
 }
 
-/// Streamed audio is 24 kHz PCM16 in base64, and a token lasts 50 ms. Source: OpenAI, "Managing costs" of the Realtime API.
+/// The number of Base64 bytes of streamed audio that correspond to one token. The audio is 24 kHz PCM16, and a token
+/// covers 50 ms. Source: OpenAI, "Managing costs" of the Realtime API.
 const AUDIO_BYTES_PER_TOKEN: u64 = 3_200;
 
 /// The action to take on a stream event before it reaches the client.
@@ -180,6 +184,6 @@ pub enum EventAction {
     Forward,
     /// Drop the event, because the client did not request it.
     Discard,
-    /// Forward the event without this byte range, which the client did not request.
+    /// Forward the event with this byte range removed, because the range contains data that the client did not request.
     ForwardWithout(std::ops::Range<usize>),
 }

@@ -21,9 +21,9 @@ pub enum Cloud {
     Vertex,
     /// Azure OpenAI and Microsoft Foundry.
     Azure,
-    /// Amazon Bedrock, at `bedrock-runtime`.
+    /// Amazon Bedrock, accessed through its `bedrock-runtime` endpoint.
     Bedrock,
-    /// Amazon Bedrock, at `bedrock-mantle`.
+    /// Amazon Bedrock, accessed through its `bedrock-mantle` endpoint.
     BedrockMantle,
 }
 

@@ -29,7 +29,8 @@ const PHRASES: [&str; 13] = [
     "exceeded model token limit",
 ];
 
-/// The known details of a context length error. All values are in tokens.
+/// The token counts extracted from a provider's "context length exceeded" error. A count is `None` if the error does
+/// not state it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ContextOverflow {
     /// The length of the input.
@@ -63,7 +64,8 @@ impl ContextOverflow {
         })
     }
 
-    /// Returns the error message that clients of `family` recognize, or `None` if they rely only on [`CODE`].
+    /// Returns the context length error message in the wording that clients of the API `family` recognize. Returns
+    /// `None` for OpenAI clients, which check only the error code [`CODE`].
     pub fn client_message(self, family: Family) -> Option<String> {
         let known = self.prompt.zip(self.context_window);
         match family {
@@ -91,7 +93,8 @@ impl ContextOverflow {
     }
 }
 
-/// Returns the numbers in a message that could be token counts. Numbers may contain commas.
+/// Returns the numbers in an error message that are large enough to be token counts (at least 256). Commas are treated
+/// as thousands separators.
 fn extract_numbers(text: &str) -> Vec<u64> {
     let digits = text.replace(',', "");
     let numbers = digits.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());

@@ -7,7 +7,8 @@ use crate::request_outline::RequestOutline;
 use crate::tokens::TokenSource;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The identity of the conversation that a request belongs to.
+/// Identifies the conversation that a request belongs to by hashes of its opening turns, which clients resend with
+/// every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conversation {
     /// The hash of the first user turn. Many conversations may share this hash.
@@ -17,7 +18,8 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    /// Identifies the conversation of a request. Returns `None` if the input is a single text.
+    /// Hashes the opening turns of a request to identify its conversation. Returns `None` if the request has no list of
+    /// turns, e.g. because its input is a single text, or has no user turn.
     pub fn from_request(outline: &RequestOutline, body: &[u8]) -> Option<Self> {
         let list = outline.wire.turns_field()?;
         let mut turns = json::iter_elements(outline.member(body, list)?).map(|raw| JsonNode::new(list, raw));

@@ -55,7 +55,8 @@ impl FieldNames for GeminiBatchFields {
     }
 }
 
-/// Parses the outline of an embeddings request.
+/// Parses only the parts of an embeddings request that the gateway needs for routing and limits, such as the model and
+/// the location of the input.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -74,13 +75,14 @@ pub(super) fn parse_outline(wire: Wire, body: &[u8]) -> Result<RequestOutline, E
 pub enum DecodedInput {
     /// The request body with the token IDs replaced by text.
     Readable(String),
-    /// The model's vocabulary is not known.
+    /// The token IDs cannot be decoded, because the model's vocabulary is unknown.
     Unreadable,
     /// The input has too many token IDs to decode.
     TooMany,
 }
 
-/// The most token IDs that are decoded for the firewall. One ID can stand for 128 bytes of text.
+/// The maximum number of token IDs in an embeddings request that are decoded to text so that guardrails can scan it.
+/// This bounds memory use, because one ID can expand to 128 bytes.
 const DECODED_IDS_MAX: usize = 1_000_000;
 
 /// Decodes the token IDs in an embeddings request to text. Returns `None` if the input is already text.
@@ -211,7 +213,8 @@ pub fn wants_base64(body: &[u8]) -> bool {
     serde_json::from_slice::<EncodingField>(body).is_ok_and(|field| field.encoding_format.as_deref() == Some("base64"))
 }
 
-/// Translates an embeddings response from one format to another.
+/// Translates an embeddings response from the provider's format `from` to the client's format `to`. If `is_base64` is
+/// set, vectors in the OpenAI format are encoded as Base64.
 ///
 /// # Errors
 /// Returns a description of the problem if the body is malformed.

@@ -8,8 +8,8 @@ use serde::Deserialize;
 /// The top-level fields that identify an end user, in order of precedence.
 const USER_FIELDS: [&str; 2] = ["user", "safety_identifier"];
 
-/// Removes the end user fields from a request and returns the user's name, if any, with the new body. Returns `None` if
-/// the body has no such fields.
+/// Removes the fields that identify the end user from a request body. Returns `(end user's name if one can be read, new
+/// body)`, or `None` if the body has no such fields.
 pub fn strip_end_user(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
     let Members(members) = serde_json::from_slice(body).ok()?;
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
@@ -49,7 +49,8 @@ fn parse_name(raw: &str) -> Option<String> {
     }
 }
 
-/// The user ID that Claude Code sends. It includes the session, which must not be part of an end user's name.
+/// The parts of the `metadata.user_id` value that Claude Code sends. The value includes a session ID, which must not
+/// become part of the end user's name because it changes with every session.
 #[derive(Deserialize)]
 struct ClaudeCodeUser {
     device_id: Option<String>,
@@ -59,7 +60,8 @@ struct ClaudeCodeUser {
 }
 
 impl ClaudeCodeUser {
-    /// Parses the JSON form, or the older `user_DEVICE_account_ACCOUNT_session_SESSION`.
+    /// Parses Claude Code's user ID, which is either a JSON object or, in older versions, a string of the form
+    /// `user_DEVICE_account_ACCOUNT_session_SESSION`.
     fn parse(id: &str) -> Option<Self> {
         if id.trim_start().starts_with('{') {
             return serde_json::from_str(id).ok();
@@ -69,7 +71,8 @@ impl ClaudeCodeUser {
         Some(Self { device_id: Some(device.into()), account_uuid: Some(account.into()), _session_id: session.into() })
     }
 
-    /// Returns the account if there is one, and otherwise the device.
+    /// Returns the name under which the end user is tracked: `account-ID` if there is an account ID, otherwise
+    /// `device-ID`, or `None` if both are missing.
     fn name(self) -> Option<String> {
         let named =
             |prefix: &str, id: Option<String>| id.filter(|id| !id.is_empty()).map(|id| format!("{prefix}-{id}"));

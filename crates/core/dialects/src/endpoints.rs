@@ -22,33 +22,37 @@ use crate::Wire;
 use crate::chat::{MediaTokens, Usage};
 use usage_estimate::{RequestView, WorstCaseUsage};
 
-/// The description of an endpoint type.
+/// Describes one type of endpoint other than chat and embeddings, such as image generation or speech: its path, its
+/// request fields and how its usage is measured.
 #[derive(Debug)]
 pub struct EndpointKind {
     /// The name used in usage records and traces.
     pub name: &'static str,
     /// The path relative to the base URL, both on the gateway and at providers.
     pub path: &'static str,
-    /// Whether providers serve the path outside their API version prefix.
+    /// Whether providers serve this endpoint without the API version prefix, e.g. at `/tokenize` instead of
+    /// `/v1/tokenize`.
     pub is_unversioned: bool,
-    /// The way that clients send a request.
+    /// How clients send requests to this endpoint: as JSON, as a form with files, or over a WebSocket.
     pub encoding: RequestEncoding,
-    /// The wire format of the stream events. The embeddings format is used for all endpoint types without conversation
-    /// turns.
+    /// The API format used to parse this endpoint's stream events. Endpoints without conversation turns all use
+    /// `Wire::Embeddings`.
     pub wire: Wire,
-    /// The scope that an API key needs if it is restricted to scopes.
+    /// The scope (permission) that an API key needs to call this endpoint, if the key is restricted to certain scopes.
     pub scope: Scope,
     /// The model to use if the request has no `model` field.
     pub default_model: Option<&'static str>,
-    /// The required fields. A request must contain at least one of them.
+    /// The names of the request fields of which at least one must be present. An empty list requires none.
     required_fields: &'static [&'static str],
-    /// The fields that contain model input.
+    /// The names of the request fields that contain input text for the model, and therefore count as input tokens.
     text_fields: &'static [&'static str],
-    /// The field that limits output tokens, if the model determines the length of the response.
+    /// The name of the request field that limits output tokens, e.g. `max_tokens`. `None` for endpoints that have no
+    /// such limit.
     pub output_cap_field: Option<&'static str>,
-    /// The unit that is counted in addition to tokens.
+    /// The billable unit that this endpoint counts in addition to tokens, e.g. images or seconds of audio.
     pub unit: Unit,
-    /// The JSON pointers at which a response reports the number of units. An array counts as its length.
+    /// The JSON pointers at which a response may report its quantity of `unit`, tried in order. If a pointer refers to
+    /// an array, the array's length is the quantity.
     amount_pointers: &'static [&'static str],
     /// The function that computes the worst-case usage to reserve.
     estimate_worst_case: fn(&RequestView<'_>) -> WorstCaseUsage,
@@ -66,18 +70,18 @@ impl PartialEq for EndpointKind {
 
 impl Eq for EndpointKind {}
 
-/// The way that clients send a request.
+/// How a client sends a request to an endpoint: as JSON, as a form with files, or over a WebSocket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestEncoding {
     /// A JSON object.
     Json,
     /// A JSON object or a form with files.
     Form,
-    /// An event on a WebSocket that is connected to the provider.
+    /// The request is an event on a WebSocket connection that the gateway relays to the provider.
     Socket,
 }
 
-/// The API key scope that covers an endpoint type.
+/// The scope (permission) that an API key needs to call an endpoint type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The chat scope.
@@ -103,7 +107,7 @@ pub enum Unit {
     Character,
     /// Document pages processed.
     Page,
-    /// Requests, or the search units that a provider bills for a request.
+    /// Priced per request, or per search unit if the provider bills those, as Cohere does for reranking.
     Request,
 }
 
@@ -116,27 +120,31 @@ pub enum OutputKind {
     Images,
     /// Audio, which is forwarded as it arrives.
     Audio,
-    /// Data that the server returns without running the model. It is free unless a per-request price is set.
+    /// Data that the server returns without running the model, such as the result of `/tokenize`. It is free unless a
+    /// per-request price is set.
     Lookup,
 }
 
 impl EndpointKind {
-    /// Returns the 1-based position of this type in [`KINDS`], which identifies it in the journal.
+    /// Returns the number that identifies this endpoint type in the usage journal, which is its 1-based position in
+    /// [`KINDS`].
     pub fn number(&self) -> u32 {
         (1..).zip(KINDS).find(|(_, kind)| *kind == self).map_or(0, |(number, _)| number)
     }
 
-    /// Returns the endpoint type with the given 1-based number.
+    /// Returns the endpoint type at the 1-based position `number` in [`KINDS`], or `None` if there is none.
     pub fn from_number(number: u32) -> Option<&'static Self> {
         KINDS.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
     }
 
-    /// Returns the counts of this endpoint's own media: images for the image endpoints, and audio for all others.
+    /// Returns the token counts in `usage` for the media type that this endpoint handles: `usage.image` for image
+    /// endpoints, and `usage.audio` for all others.
     pub fn media_tokens_mut<'a>(&self, usage: &'a mut Usage) -> &'a mut MediaTokens {
         if self.unit == Unit::Image { &mut usage.image } else { &mut usage.audio }
     }
 
-    /// Returns whether responses are relayed in the same way as chat responses.
+    /// Returns whether this endpoint responds over HTTP in the Chat Completions format, as `/completions` does, so that
+    /// its responses are relayed like chat responses.
     pub fn is_like_chat(&self) -> bool {
         self.wire == Wire::Chat && self.encoding != RequestEncoding::Socket
     }

@@ -12,7 +12,7 @@ pub struct ErrorContent<'a> {
     pub status: u16,
     /// The error message.
     pub message: &'a str,
-    /// The error type.
+    /// The value of OpenAI's `error.type` field, e.g. `invalid_request_error`.
     pub kind: &'a str,
     /// The request field that caused the error.
     pub param: Option<&'a str>,
@@ -56,21 +56,22 @@ pub fn from_failure(failure: &Failure, family: Family, id: &str) -> Value {
     build(&content, family, id)
 }
 
-/// Returns whether an upstream error can be forwarded unchanged. The error must be from the client's API family and
-/// contain the code that the client relies on.
+/// Returns whether an upstream error can be forwarded to the client unchanged. This requires that both use the same API
+/// family, and that a context length error for an OpenAI client already has the error code that such clients check.
 pub fn can_forward(failure: &Failure, upstream: Wire, client: Wire) -> bool {
     let says_less = client.family() == Family::Openai && failure.code.as_deref() != Some(context_overflow::CODE);
     client.family() == upstream.family() && !(says_less && ContextOverflow::from_failure(failure).is_some())
 }
 
-/// Returns whether an error body has the structure of `family`. Cloud platforms also return errors in their own
-/// structures.
+/// Returns whether `body` has the JSON structure that the API `family` uses for errors. It may not, because cloud
+/// platforms also return errors in their own formats.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
     let parsed = crate::json_limits::parse_tree(body).unwrap_or_default();
     parsed["error"]["message"].is_string() && (family != Family::Anthropic || parsed["type"] == "error")
 }
 
-/// Maps an HTTP status for `family`. Each family has its own status for overload errors.
+/// Returns the HTTP status to send to a client of the API `family`. An overload status (503 or 529) becomes the one
+/// that this family uses, and other statuses are unchanged.
 pub fn status(status: u16, family: Family) -> u16 {
     if matches!(status, 503 | 529) { family.vendor().overloaded_status } else { status }
 }

@@ -4,7 +4,8 @@
 use crate::Wire;
 use crate::error::Error;
 
-/// Each field name of the intermediate representation, with its Responses, Anthropic and Gemini equivalents.
+/// Maps each internal field name, which follows Chat Completions, to its names in the `[Responses, Anthropic, Gemini]`
+/// formats.
 const NAMES: [(&str, [&str; 3]); 7] = [
     ("stop", ["stop", "stop_sequences", "generationConfig.stopSequences"]),
     ("messages.content", ["input.content", "messages.content", "contents.parts"]),
@@ -25,7 +26,7 @@ const NAMES: [(&str, [&str; 3]); 7] = [
 ];
 
 impl Error {
-    /// Returns this error with the field renamed for the format `client`.
+    /// Returns this error with the name of the invalid field translated to the client's API format.
     pub(crate) fn for_client(self, client: Wire) -> Self {
         let column = match client {
             Wire::Responses => 0,

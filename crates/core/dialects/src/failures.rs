@@ -126,7 +126,8 @@ pub fn detect_failed_response(client: Wire, wire: Wire, body: &[u8]) -> Option<F
     }
 }
 
-/// Returns whether the `choices` or `candidates` array of a response is empty or missing.
+/// Returns whether the `choices` array of a Chat Completions response, or the `candidates` array of a Gemini response,
+/// is empty or missing. Always returns `false` for other formats.
 fn has_no_choices(wire: Wire, body: &[u8]) -> bool {
     let list = match wire {
         Wire::Chat => "\"choices\"",

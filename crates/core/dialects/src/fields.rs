@@ -20,8 +20,8 @@ use std::rc::Rc;
 /// contain further tool results.
 const DEPTH_MAX: usize = 32;
 
-/// The maximum number of omitted paths to record, each truncated to `PATH_MAX` characters. This is enough to locate the
-/// fields.
+/// The maximum number of dropped request fields whose paths are recorded for the client, which is enough to locate the
+/// problem. Each path is truncated to `PATH_MAX` characters.
 const PATHS_MAX: usize = 16;
 const PATH_MAX: usize = 64;
 
@@ -40,7 +40,7 @@ pub(crate) struct JsonNode<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Parses `raw` as an object.
+    /// Parses `raw` as a JSON object. `at` is the object's path in the request, used in error messages.
     ///
     /// # Errors
     /// Returns an error if `raw` is not an object.
@@ -56,12 +56,13 @@ impl<'a> Fields<'a> {
         JsonNode::new(at, raw).proto_fields()
     }
 
-    /// Returns the path of a field of this object.
+    /// Returns the full path of the field `name` within the request, e.g. `messages[0].role`.
     pub(crate) fn path(&self, name: &str) -> String {
         self.location.child(PathSegment::Member(name.to_owned().into())).to_string()
     }
 
-    /// Consumes a field and returns its raw value. The last duplicate wins, and `null` is treated as absent.
+    /// Removes the field `name` and returns its raw JSON value, or `None` if it is missing or `null`. If the field is
+    /// duplicated, the last value is used.
     pub(crate) fn take(&mut self, name: &str) -> Option<&'a str> {
         self.take_named(name).map(|(_, raw)| raw)
     }
@@ -70,7 +71,8 @@ impl<'a> Fields<'a> {
         self.members.extract_if(.., |(other, _)| other == name).last().filter(|(_, raw)| *raw != "null")
     }
 
-    /// Consumes a field and returns its value together with its location.
+    /// Removes the field `name` and returns its raw JSON value together with its location in the request, or `None` if
+    /// it is missing or `null`.
     pub(crate) fn value(&mut self, name: &str) -> Option<JsonNode<'a>> {
         let (name, raw) = self.take_named(name)?;
         Some(JsonNode { location: self.location.child(PathSegment::Member(name)), raw })
@@ -86,14 +88,16 @@ impl<'a> Fields<'a> {
         self.text(name)?.ok_or_else(|| self.missing_error(name))
     }
 
-    /// Consumes a string field that is forwarded without being decoded.
+    /// Removes the string field `name` and returns it still JSON-escaped, so that it can be forwarded without being
+    /// decoded.
     pub(crate) fn raw_text(&mut self, name: &str) -> Result<Option<Text>, Error> {
         self.take(name)
             .map(|raw| Text::from_json(raw).ok_or_else(|| type_error(&self.path(name), "a string")))
             .transpose()
     }
 
-    /// Consumes a required string field that is forwarded without being decoded.
+    /// Removes the string field `name` and returns it still JSON-escaped, so that it can be forwarded without being
+    /// decoded. Returns an error if the field is missing.
     pub(crate) fn require_raw_text(&mut self, name: &str) -> Result<Text, Error> {
         self.raw_text(name)?.ok_or_else(|| self.missing_error(name))
     }
@@ -131,7 +135,8 @@ impl<'a> Fields<'a> {
         self.value(name).map(|value| value.fields()).transpose()
     }
 
-    /// Consumes a field that contains a protobuf JSON object.
+    /// Removes the field `name` and parses it as a protobuf JSON object, converting `snake_case` field names to
+    /// `camelCase`.
     pub(crate) fn proto_object(&mut self, name: &str) -> Result<Option<Fields<'a>>, Error> {
         self.value(name).map(|value| value.proto_fields()).transpose()
     }
@@ -152,14 +157,16 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Discards fields that are irrelevant to the target.
+    /// Removes the fields in `names`, which do not matter for translation, so that they are neither rejected nor
+    /// reported as omitted.
     pub(crate) fn ignore(&mut self, names: &[&str]) {
         for name in names {
             self.take(name);
         }
     }
 
-    /// Rejects a field that the client depends on, unless the field is absent or has the default value `default`.
+    /// Removes the field `name`, and checks that it was absent or had the raw JSON value `default`. Use this for
+    /// features that cannot be translated and that the client would depend on.
     ///
     /// # Errors
     /// Returns an error that names the field if it has any other value.
@@ -188,7 +195,7 @@ impl<'a> Fields<'a> {
         Error::invalid(at, message)
     }
 
-    /// Finishes reading the object.
+    /// Finishes reading the object, and checks that no unread fields remain.
     ///
     /// # Errors
     /// Returns an error if a non-null field was not consumed.
@@ -199,14 +206,14 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Finishes reading the object and records all unconsumed fields as omitted.
+    /// Finishes reading the object, and records each unread field as omitted from the translated request.
     pub(crate) fn omit_rest(self) {
         for (name, _) in self.members.iter().filter(|(_, raw)| *raw != "null") {
             self.omit(name);
         }
     }
 
-    /// Records a field as omitted.
+    /// Records that the field `name` is omitted from the translated request, so that it can be reported to the client.
     pub(crate) fn omit(&self, name: &str) {
         let mut known = self.location.context.omitted.borrow_mut();
         if known.len() < PATHS_MAX {
@@ -226,17 +233,18 @@ impl<'a> Fields<'a> {
 }
 
 impl<'a> JsonNode<'a> {
-    /// Creates a standalone value with the path `at`.
+    /// Wraps a raw JSON value that has no parent node. `at` is its path in the request, used in error messages.
     pub(crate) fn new(at: impl Into<String>, raw: &'a str) -> Self {
         Self { location: ValueLocation::root(at.into(), ValueIndex::default()), raw }
     }
 
-    /// Creates the root value of a request that will be read in full.
+    /// Creates the root node for a request `body`, and indexes its nested values so that reading the whole request does
+    /// not scan them repeatedly.
     pub(crate) fn root(body: &'a str) -> Self {
         Self { location: ValueLocation::root(String::new(), ValueIndex::build(body)), raw: body }
     }
 
-    /// Returns the path of the value.
+    /// Returns the value's path within the request, e.g. `messages[0].content`.
     pub(crate) fn path(&self) -> String {
         self.location.to_string()
     }
@@ -251,7 +259,7 @@ impl<'a> JsonNode<'a> {
         Ok(Fields { location: Rc::new(self.location.clone()), members })
     }
 
-    /// Parses the value as a protobuf JSON object.
+    /// Parses the value as a protobuf JSON object, converting `snake_case` field names to `camelCase`.
     pub(crate) fn proto_fields(&self) -> Result<Fields<'a>, Error> {
         let mut fields = self.fields()?;
         for (name, _) in &mut fields.members {
@@ -279,7 +287,8 @@ impl<'a> JsonNode<'a> {
         json::string(self.raw)
     }
 
-    /// Returns the value as undecoded text, for fields that accept either a string or an array of parts.
+    /// Returns the string value, still JSON-escaped. For any other type, the error says that a string or an array is
+    /// expected, so use this for `content` fields after handling the array case.
     pub(crate) fn content(&self) -> Result<Text, Error> {
         Text::from_json(self.raw).ok_or_else(|| type_error(&self.path(), "a string or an array"))
     }

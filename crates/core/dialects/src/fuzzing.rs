@@ -17,7 +17,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::path::Path;
 
-/// The event size limit, which is larger than any event in the fixtures.
+/// The maximum size of a stream event during fuzzing. It is larger than any event in the fixtures.
 const EVENT_BYTES_MAX: usize = 8 << 10;
 
 /// All API formats, with their names.
@@ -38,7 +38,7 @@ const EMBEDDINGS: [&str; 6] = [
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) input: String,
-    /// The expected translations, each paired with the name of its API format.
+    /// The expected translations, as `(API format name, expected output)` pairs.
     pub(crate) expected: Vec<(String, String)>,
 }
 
@@ -62,7 +62,8 @@ pub(crate) fn parse_cases(text: &str) -> Vec<Case> {
     cases
 }
 
-/// Merges the fields of one test case into the base object from the top of the fixture file.
+/// Returns the JSON object `base`, which a fixture file defines once for all its cases, with the fields of one case
+/// (`more`) merged in.
 pub(crate) fn merge_case(base: &str, more: &str) -> String {
     let read = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).expect("a fixture is an object");
     let mut all = read(base);
@@ -70,8 +71,8 @@ pub(crate) fn merge_case(base: &str, more: &str) -> String {
     Value::Object(all).to_string()
 }
 
-/// Returns the inputs for one API format from a fixture folder (`requests`, `answers` or `streams`). Requests are
-/// merged with their base object.
+/// Returns the fuzzing seed inputs for the API format `dialect` from a fixture folder (`requests`, `answers` or
+/// `streams`). If the fixture file starts with a `base` case, its fields are merged into each input.
 ///
 /// # Panics
 /// Panics if the fixture file does not exist.
@@ -213,7 +214,8 @@ pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
     }
 }
 
-/// A stream consumer that mirrors the relay. It runs both the event parser and the Chat Completions passthrough.
+/// A stream consumer for fuzzing that handles each event as the gateway does in production. It runs both the parser
+/// used for translation and the inspection of untranslated Chat Completions streams.
 struct StreamCheck {
     reader: Reader,
     events: Vec<Event>,

@@ -47,7 +47,8 @@ impl FieldNames for CountTokensFields {
     }
 }
 
-/// Parses the outline of a `generateContent` request.
+/// Parses only the parts of a Gemini `generateContent` request that the gateway needs for routing and limits, such as
+/// the output token limit.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -55,7 +56,7 @@ pub(crate) fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<GenerateFields>(Wire::Gemini, body)
 }
 
-/// Parses the outline of a token counting request.
+/// Parses only the parts of a Gemini `countTokens` request that the gateway needs, such as the location of the prompt.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.

@@ -9,39 +9,43 @@ use std::ops::Range;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The minimum distance between two cuts, in bytes.
+/// The minimum size of a chunk, in bytes. A chunk is a run of consecutive JSON array elements that is hashed and cached
+/// as a unit.
 pub(crate) const BYTES_MIN: usize = 4 << 10;
 
-/// The number of leading bytes used as the lookup key for a stretch.
+/// The number of bytes at the start of a chunk of JSON array elements that are hashed to find its cache slot.
 const KEY_BYTES: usize = BYTES_MIN - 32;
 
 const SLOTS: usize = 1 << 15;
 
-/// The number of bits that store a stretch's length. Longer stretches are scanned every time, which limits the hashing
-/// wasted on a false match.
+/// The number of bits in a cache entry that store the chunk's length. Chunks that are too long for this are not cached
+/// and are scanned every time, which limits the hashing wasted on a false match.
 const LENGTH_BITS: u32 = 16;
 
-/// The cache of validated stretches, indexed by a hash of their leading bytes. A newer entry replaces an older one, and
-/// no text is stored.
+/// A cache of the chunks of JSON array elements that are already known to be valid, indexed by a hash of each chunk's
+/// first bytes. It stores only hashes and lengths, and a new entry overwrites the previous one in its slot.
 ///
 /// Each slot has 48 bits of the hash above 16 bits of the length, and 0 means empty. The hash is keyed, so a client
 /// cannot craft different bytes that match an entry.
 static VALIDATED_CHUNKS: LazyLock<Box<[AtomicU64]>> = LazyLock::new(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
 
-/// The positions at which the arrays of a request are split. Appending turns does not move earlier cuts.
+/// The positions at which the JSON arrays of a request are split into cacheable chunks of elements. Appending
+/// conversation turns does not move earlier boundaries, so earlier chunks stay the same across requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ChunkBoundaries(Vec<ChunkBoundary>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ChunkBoundary {
-    /// The offset of the comma at the cut.
+    /// The byte offset, in the request, of the comma that separates two chunks.
     offset: usize,
-    /// The hash of the stretch since the previous cut, if available.
+    /// The hash of the chunk that ends at this boundary. `None` if that chunk was not cached, because it is the first
+    /// of its array or is too long.
     hash: Option<TextHash>,
 }
 
 impl ChunkBoundaries {
-    /// Handles a comma between the elements of an array that has been validated up to that comma.
+    /// Called by the JSON parser at the comma at offset `at`, after it has validated the array that begins at `start`
+    /// up to that comma. If the current chunk is long enough, ends and caches the chunk there.
     ///
     /// Returns the offset of the comma to resume from. This is a later comma if the elements before it are in the
     /// cache.
@@ -59,8 +63,8 @@ impl ChunkBoundaries {
         at
     }
 
-    /// Splits a field's value into stretches. Yields the entire value if it has no cuts, and runs of its elements
-    /// otherwise.
+    /// Yields the byte range of each chunk of the JSON value at `value`, with the chunk's hash if it is known. A value
+    /// that was not split is yielded whole, and a split array is yielded as runs of elements without its brackets.
     pub(crate) fn chunks(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
         let place = |at: usize| self.0.partition_point(|cut| cut.offset < at);
         let cuts = &self.0[place(value.start)..place(value.end)];
@@ -71,7 +75,8 @@ impl ChunkBoundaries {
     }
 }
 
-/// Caches a validated stretch and returns its hash, unless the stretch is too long.
+/// Records in the cache that the chunk of array elements `stretch` is valid JSON, and returns its hash. Returns `None`
+/// if the chunk is too long to cache.
 fn cache_chunk(stretch: &[u8]) -> Option<TextHash> {
     let length = u16::try_from(stretch.len()).ok()?;
     let (slot, hash) = find_slot(stretch)?;
@@ -80,7 +85,8 @@ fn cache_chunk(stretch: &[u8]) -> Option<TextHash> {
     Some(hash)
 }
 
-/// Returns the length and hash of the stretch at the start of `bytes`, if it is cached and followed by a comma.
+/// Checks whether `bytes` starts with a cached chunk of array elements followed by a comma. If so, returns the chunk's
+/// length and hash, so that the parser can skip it.
 fn lookup_chunk(bytes: &[u8]) -> Option<(usize, TextHash)> {
     let (slot, hash) = find_slot(bytes)?;
     let found = slot.load(Ordering::Relaxed);
@@ -90,8 +96,8 @@ fn lookup_chunk(bytes: &[u8]) -> Option<(usize, TextHash)> {
     (pack_entry(hash, length) == found).then_some((length.into(), hash))
 }
 
-/// Returns the cache slot for the stretch at the start of `bytes`, and a closure that completes its hash from the
-/// remaining bytes.
+/// Hashes the first `KEY_BYTES` of `bytes` to select a cache slot. Returns the slot and a closure that computes the
+/// full hash from the rest of the chunk, or `None` if `bytes` is too short.
 fn find_slot(bytes: &[u8]) -> Option<(&'static AtomicU64, impl FnOnce(&[u8]) -> TextHash)> {
     let mut hasher = hasher();
     hasher.append(bytes.get(..KEY_BYTES)?);

@@ -15,10 +15,10 @@ use std::ops::Range;
 /// The maximum depth to which nested values are traversed.
 pub(crate) const DEPTH_MAX: usize = 128;
 
-/// A recognized field of a JSON object.
+/// One field of a JSON object whose name the [`Field`] type `F` recognizes, together with its raw value.
 #[derive(Clone, Copy, Debug)]
 pub struct Member<'a, F> {
-    /// The identity of the field.
+    /// The recognized field name, as returned by [`Field::from_name`].
     pub field: F,
     /// The raw JSON value of the field.
     pub raw: &'a str,
@@ -38,7 +38,9 @@ pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::E
     members_with(text, |_, at| at)
 }
 
-/// Works like [`members`], and passes `comma` to [`Cursor::value_with`] for each field that is an array.
+/// Like [`members`], but calls `comma` with the array's start offset and the comma's offset at each comma in a field
+/// that is an array. The callback returns the offset of the comma to resume from, which lets it skip elements. See
+/// [`Cursor::value_with`].
 pub(crate) fn members_with<F: Field>(
     text: &str,
     mut comma: impl FnMut(usize, usize) -> usize,
@@ -60,7 +62,8 @@ pub(crate) fn members_with<F: Field>(
     Ok(known.collect())
 }
 
-/// Returns the raw elements of the array `raw`.
+/// Returns the raw JSON of each element of the array `raw`, or `None` if `raw` is not a valid array. `ends` records
+/// where nested values end, so that they can be skipped without scanning.
 pub(crate) fn elements<'a>(raw: &'a str, ends: &ValueIndex) -> Option<Vec<&'a str>> {
     let mut cursor = Cursor::new(raw);
     let mut values = Vec::new();
@@ -82,7 +85,8 @@ pub(crate) fn string(raw: &str) -> Option<String> {
     written.decode().map(Cow::into_owned)
 }
 
-/// Deserializes a value from an upstream.
+/// Deserializes JSON from an upstream response, tolerating duplicate fields. Returns `None` if the JSON cannot be
+/// deserialized.
 ///
 /// The deserializers reject duplicate fields, so this function retries with only the last of each duplicate. `repaired`
 /// stores the deduplicated text.
@@ -100,7 +104,8 @@ pub(crate) fn lenient<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializ
     Ok(serde_json::from_str::<Option<T>>(raw.get()).ok().flatten())
 }
 
-/// Reads a provider's field as a tree. A field with too many values is treated as absent.
+/// A serde `deserialize_with` function that parses a field of a provider's response into a `serde_json::Value`. To
+/// bound memory use, a field that contains too many values is treated as absent.
 pub(crate) fn small_tree<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<serde_json::Value>, D::Error> {
     Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::json_limits::parse_tree(raw.get())))
 }
@@ -116,7 +121,8 @@ pub fn is_object(body: &[u8]) -> bool {
     serde_json::from_slice::<crate::fields::Members<'_>>(body).is_ok()
 }
 
-/// Passes every text in a JSON value to `sink`, skipping IDs, roles and types.
+/// Passes every text in the JSON value `raw` to `sink` for token counting, skipping metadata such as IDs, role names
+/// and types.
 ///
 /// A value that is malformed or nested too deeply is passed as raw text, so that the token count errs on the high side.
 pub fn visit_texts(raw: &str, sink: &mut dyn FnMut(TokenSource<'_>)) {
@@ -142,7 +148,8 @@ pub(crate) fn unescape(raw: &str) -> Cow<'_, str> {
     RawString::Escaped(raw).decode().unwrap_or(Cow::Borrowed(raw))
 }
 
-/// Traverses one value and passes its texts to `sink`. Strings that contain escapes are not decoded.
+/// Reads one JSON value from `cursor` and passes its texts to `sink` for token counting, without decoding escapes.
+/// Returns `None` if the value is malformed or nested more than `depth` levels deep.
 pub(crate) fn visit_value(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn FnMut(TokenSource<'_>)) -> Option<()> {
     let depth = depth.checked_sub(1)?;
     match cursor.peek()? {
@@ -182,14 +189,16 @@ enum FieldKind {
     Metadata,
     Image,
     Blob,
-    /// The source of an image, a text file or another file.
+    /// A field that contains an attachment, e.g. `source` or `inlineData`. Its media type determines whether it is
+    /// counted as an image, as text or as binary data.
     Source,
-    /// A value that is counted as raw JSON, including its field names.
+    /// A field whose whole JSON text, including field names, is counted as tokens, e.g. the arguments of a tool call.
     Raw,
     Content,
 }
 
-/// Classifies a source by its media type, which appears near the start or the end of the value.
+/// Determines how to count the tokens of the attachment `raw`: as text, as binary data or as an image. Searches for the
+/// media type only in the first and last 200 bytes, because it appears before or after the data.
 fn classify_source(raw: &str) -> TokenSource<'_> {
     let near = |word: &str| {
         let head = &raw[..raw.floor_char_boundary(200)];

@@ -12,16 +12,19 @@ use crate::error::Error;
 use crate::{Route, Wire};
 use serde_json::Value;
 
-/// A request with at most this many values exceeds no limit, and its structure is not counted against the memory budget.
+/// The number of JSON values up to which a request is considered small. A small request cannot exceed any structure
+/// limit, and the memory needed to parse it is not counted against the memory budget.
 pub const UNCOUNTED_VALUES_MAX: usize = 10_000;
 
-/// The most values that [`parse_tree`] parses.
+/// The maximum number of JSON values in a text that [`parse_tree`] accepts.
 const TREE_VALUES_MAX: usize = 100_000;
 
-/// The bytes that translation may add to a request by repeating its text, beyond the size of the request itself.
+/// The limit on text that is duplicated when a request is translated to another API format. The copies may total the
+/// size of the original request plus this many bytes.
 const REPEATED_BYTES_MAX: usize = 4 << 20;
 
-/// The memory that one value takes in its most expensive parsed form. A `serde_json` object allocates a B-tree node of 632 bytes.
+/// The estimated memory in bytes of one parsed JSON object or array, in the worst case. A `serde_json` object allocates
+/// a B-tree node of 632 bytes.
 const CONTAINER_BYTES: usize = 768;
 const SCALAR_BYTES: usize = 256;
 const TOKEN_ID_BYTES: usize = 8;
@@ -29,7 +32,7 @@ const TOKEN_ID_BYTES: usize = 8;
 /// The source of a JSON text, which selects its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// A request whose `input` holds messages.
+    /// A chat-style request, in which the elements of the `input` field count as messages.
     Conversation,
     /// A request whose `input` holds independent texts or token IDs, such as an embeddings request.
     Texts,
@@ -42,7 +45,7 @@ pub enum Input {
 }
 
 impl Input {
-    /// Returns the input type of the requests on a route.
+    /// Returns the `Input` variant whose JSON limits apply to the requests on `route`.
     pub fn from_route(route: &Route) -> Self {
         match route.kind {
             Some(kind) if kind.encoding != RequestEncoding::Socket => Self::Texts,
@@ -70,7 +73,7 @@ impl Input {
     }
 }
 
-/// A counted element of a JSON text.
+/// A category of JSON elements that is counted and has its own limit, such as messages or tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Item {
     /// Values of every type, except token IDs.
@@ -98,7 +101,7 @@ impl Item {
     }
 }
 
-/// The counts of a JSON text that is within its limits.
+/// The number of elements of each `Item` category, such as values or messages, in a JSON text that exceeds no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shape([usize; Item::TokenIds as usize + 1]);
 
@@ -131,13 +134,14 @@ impl Shape {
     }
 }
 
-/// Whether a text certainly has at most `max_values` values. This is several times as fast as counting, but includes
-/// commas inside strings.
+/// Quickly checks that the JSON `text` has at most `max_values` values. This is several times faster than an exact
+/// count, but it also counts commas inside strings, so only `true` is conclusive.
 pub fn is_within(text: &[u8], max_values: usize) -> bool {
     text.len() < max_values || json_string::max_value_count(text) <= max_values
 }
 
-/// Checks a request and returns [`Shape::parsed_bytes`], or 0 for a request with few values.
+/// Checks a JSON request body against the structure limits. Returns the estimated memory in bytes needed to parse it
+/// (see [`Shape::parsed_bytes`]), or 0 if it has too few values to count against the memory budget.
 ///
 /// # Errors
 /// Returns an error in the same cases as [`Shape::measure`].
@@ -150,7 +154,8 @@ pub fn check(input: Input, text: &[u8]) -> Result<usize, Error> {
     Ok(if values > UNCOUNTED_VALUES_MAX { shape.parsed_bytes() } else { 0 })
 }
 
-/// Whether a provider's response or event is within the limits. Audio and other responses that are not JSON always are.
+/// Returns whether a provider's response or stream event is within the limits on JSON values and containers. Returns
+/// `true` for audio and other responses that are not JSON.
 pub fn is_acceptable_response(text: &[u8]) -> bool {
     is_within(text, Input::Response.limit(Item::Containers))
         || !matches!(text.trim_ascii_start(), [b'{' | b'[', ..])
@@ -163,14 +168,14 @@ pub fn is_small_tree(text: &[u8]) -> bool {
         || scan::scan(Input::Admin, text).is_ok_and(|shape| shape.count(Item::Values) <= TREE_VALUES_MAX)
 }
 
-/// Parses JSON that [`check`] has not counted, such as a provider's error or JSON inside a string. Returns `None` if it is invalid or has
-/// too many values.
+/// Parses JSON whose size has not been validated by [`check`], such as a provider's error body or JSON embedded in a
+/// string. Returns `None` if the JSON is invalid or has too many values.
 pub fn parse_tree(text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Value> {
     is_small_tree(text.as_ref()).then(|| serde_json::from_slice(text.as_ref()).ok()).flatten()
 }
 
-/// Checks the bytes that a translation writes because it repeats a namespace's name and description for each of its
-/// tools.
+/// Limits how much a request grows when translation copies a tool namespace's name and description into each of its
+/// tools. `repeated` is the total size of the copies in bytes.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] for the field `tools` if the repeated bytes exceed the limit.

@@ -23,7 +23,8 @@ pub(crate) fn object(out: &mut Vec<u8>, write: impl FnOnce(&mut Object<'_>)) {
     out.push(b'}');
 }
 
-/// Builds a request body with an estimated size of `bytes`, or returns the error from `write`.
+/// Builds a JSON request body whose fields are written by `write`, or returns the error from `write`. `bytes` is the
+/// initial capacity of the buffer.
 pub(crate) fn build_request<E>(
     bytes: usize,
     write: impl FnOnce(&mut Object<'_>) -> Result<(), E>,

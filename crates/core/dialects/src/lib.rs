@@ -165,7 +165,7 @@ impl Route {
 /// The metadata that a response contains in addition to the model's output.
 #[derive(Clone, Debug)]
 pub struct ResponseMeta {
-    /// The value from which the response ID is built.
+    /// The unique part of the response ID, to which the API format adds its prefix, such as `chatcmpl-`.
     pub id: String,
     /// The creation time, in wall-clock seconds since the Unix epoch.
     pub created_s: u64,
@@ -173,13 +173,15 @@ pub struct ResponseMeta {
     pub model: String,
     /// The gateway's own count of input tokens, for clients that expect a count before the upstream reports usage.
     pub prompt_tokens: u64,
-    /// Whether the client requested usage at the end of the stream, in formats that make this optional.
+    /// Whether the client asked for token usage at the end of the stream. Only relevant to API formats in which usage
+    /// reporting is optional.
     pub wants_usage: bool,
     /// Whether a streaming response is framed as a JSON array.
     pub is_array: bool,
     /// The request fields that the response echoes, as names and JSON values.
     pub echoed_fields: Vec<(&'static str, String)>,
-    /// The tool namespaces of the request, if its format supports them.
+    /// The names of the tool namespaces (named groups of tools) in the request. Empty if the request's API format has
+    /// no namespaces.
     pub namespaces: Vec<String>,
     /// The names of the request's custom tools, which take free-form text input, if its format supports them.
     pub custom_tools: Vec<String>,
@@ -227,8 +229,9 @@ impl Wire {
         }
     }
 
-    /// Returns the location of the output token limit as `(parent field, field)`, or `None` if the target specifies the
-    /// field name.
+    /// Returns where requests in this format set the output token limit, as `(parent field, field)` with an empty
+    /// parent for a top-level field. Returns `None` for embeddings, and for Chat Completions, where the field name
+    /// depends on the target.
     fn output_cap(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Anthropic => Some(("", "max_tokens")),
@@ -243,7 +246,7 @@ impl Wire {
         if self.is_embedding() { "embeddings" } else { self.family().vendor().operation }
     }
 
-    /// Parses the outline of a token counting request.
+    /// Parses the body of a token counting request into a `RequestOutline`, a shallow summary of its top-level fields.
     ///
     /// # Errors
     /// Returns an error in the same cases as [`Self::parse_outline`].
@@ -274,7 +277,8 @@ impl Wire {
         matches!(self, Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch)
     }
 
-    /// Parses the outline of a request.
+    /// Parses a request body into a `RequestOutline`, a shallow summary of its top-level fields such as the model and
+    /// the stream flag. `route` selects the API format.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -320,7 +324,8 @@ pub struct Reader {
     rewrites: Rewrites,
     /// The seed for generating IDs that the upstream does not provide.
     seed: String,
-    /// The filter that ends the response at stop sequences that the model does not support.
+    /// A filter that cuts the response off at the client's stop sequences, for sequences that the upstream model cannot
+    /// handle itself.
     stop_filter: Option<StopFilter>,
     surrogates: SurrogateJoiner,
 }
@@ -353,7 +358,8 @@ impl Reader {
         }
     }
 
-    /// Configures the reader to reverse the rewrites that were applied to the request.
+    /// Sets the changes that were made to the request to suit the upstream, such as renamed tools, so that the reader
+    /// undoes them in the response.
     #[must_use]
     pub fn with_rewrites(self, rewrites: Rewrites) -> Self {
         Self { stop_filter: StopFilter::new(&rewrites.stop_sequences), rewrites, ..self }

@@ -21,7 +21,7 @@ const LITELLM_FIELDS: [&str; 8] = [
     "guardrails",
 ];
 
-/// Classifies a LiteLLM-specific field, or returns `None` for any other name.
+/// Returns `TopField::Other` if `name` is a top-level request field that only LiteLLM recognizes, and `None` otherwise.
 pub(crate) fn classify(name: &str) -> Option<TopField> {
     LITELLM_FIELDS.into_iter().find(|known| *known == name).map(TopField::Other)
 }
@@ -31,7 +31,7 @@ pub(crate) fn classify(name: &str) -> Option<TopField> {
 pub struct PlainRequest {
     /// The rewritten request body.
     pub body: Vec<u8>,
-    /// The first tag of the request.
+    /// The first of the LiteLLM tags that the client attached to the request, if any.
     pub tag: Option<String>,
     /// The removed fields that have no equivalent in this gateway.
     pub omitted: Vec<&'static str>,

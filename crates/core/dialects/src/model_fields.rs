@@ -24,7 +24,7 @@ const ROUTING_FIELDS: [&str; 7] = [
 /// A top-level field that can override `model`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ModelField {
-    /// `model` in another letter case.
+    /// A field whose name differs from `model` only in letter case, such as `Model`.
     CaseVariant,
     /// One of [`ROUTING_FIELDS`], in any letter case.
     Routing,
@@ -39,12 +39,13 @@ impl ModelField {
     }
 }
 
-/// Whether some upstream reads a field of this name as `model`.
+/// Returns whether `name` equals `model`, ignoring ASCII case. Some upstreams match field names case-insensitively.
 pub fn is_model_key(name: &str) -> bool {
     name.eq_ignore_ascii_case("model")
 }
 
-/// Compares with Unicode case folding, in which the long s and the Kelvin sign equal ASCII letters.
+/// Returns whether `name` equals the lowercase ASCII string `lowercase` under Unicode case folding, which also maps the
+/// long s to `s` and the Kelvin sign to `k`.
 fn equals_folded(name: &str, lowercase: &str) -> bool {
     let fold = |letter: char| match letter {
         '\u{17f}' => 's',
@@ -54,8 +55,9 @@ fn equals_folded(name: &str, lowercase: &str) -> bool {
     name.chars().map(fold).eq(lowercase.chars())
 }
 
-/// Removes case variants of `model`, and the routing fields if `omit_routing` is set. Returns the new body and the names of
-/// the removed fields in one spelling, or `None` if there are none.
+/// Removes the top-level fields that could override `model`: case variants such as `Model` and, if `omit_routing` is
+/// set, routing fields such as `fallbacks`. Returns the new body and the normalized names of the removed fields, or
+/// `None` if nothing was removed.
 pub fn without_overrides(body: &[u8], omit_routing: bool) -> Option<(String, BTreeSet<&'static str>)> {
     let Members(members) = Members::from_body(body).or_else(|| serde_json::from_slice(body).ok())?;
     let mut omitted = BTreeSet::new();
@@ -73,7 +75,8 @@ pub fn without_overrides(body: &[u8], omit_routing: bool) -> Option<(String, BTr
     (!omitted.is_empty()).then_some((written, omitted))
 }
 
-/// Returns the models that provider-run tools name in a `tools` list, such as Anthropic's advisor and OpenAI's image generation.
+/// Returns the `model` value of each tool in the JSON array `tools`. Some tools that the provider runs, such as
+/// Anthropic's advisor and OpenAI's image generation, specify a model of their own.
 pub fn tool_models(tools: &[u8]) -> Vec<String> {
     // Few lists contain the key, and parsing costs more than searching. An escape could hide it.
     if [&b"\"model\""[..], b"\\u00"].iter().all(|needle| memmem::find(tools, needle).is_none()) {

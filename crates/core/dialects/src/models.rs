@@ -33,8 +33,8 @@ pub(crate) struct Vendor {
     /// Whether the API supports the `developer` role.
     pub(crate) developer: bool,
     pub(crate) tool_name_max: usize,
-    /// The maximum length of a tool call ID, which is then limited to ASCII letters, digits, `_` and `-`. 0 means that
-    /// any ID is accepted.
+    /// The maximum length of a tool call ID, or 0 if the API accepts any ID. If it is not 0, IDs may also contain only
+    /// ASCII letters, digits, `_` and `-`.
     pub(crate) call_id_max: usize,
     /// Whether tool results may contain images.
     pub(crate) pictures_in_results: bool,
@@ -56,7 +56,8 @@ pub(crate) struct Model {
     /// The supported reasoning effort levels, from lowest to highest.
     #[serde(default)]
     efforts: Vec<String>,
-    /// The value that disables reasoning. If there is none, the lowest effort level is used instead.
+    /// The request value that disables reasoning for this model. If `None`, a request to disable reasoning gets the
+    /// lowest effort level instead.
     #[serde(default)]
     pub(crate) off: Option<String>,
     #[serde(default)]
@@ -81,10 +82,12 @@ pub(crate) struct Model {
     /// The maximum number of output tokens, if known.
     #[serde(default)]
     output: Option<u64>,
-    /// The price of a cache write as a percentage of the input token price, for lifetimes of minutes and of hours.
+    /// The price of writing to the prompt cache, as a percentage of the input token price. The first value is for cache
+    /// entries that last minutes, and the second for entries that last hours.
     #[serde(default = "default_cache_write_percent")]
     cache_write_percent: [u64; 2],
-    /// Whether OpenAI serves the model better through the Responses API.
+    /// Whether OpenAI's Responses API should be preferred over Chat Completions for this model, because the model works
+    /// better with it.
     #[serde(default)]
     wants_responses: bool,
 }
@@ -172,8 +175,8 @@ impl Profile {
         Self { vendor: TABLE.vendors.get(vendor).expect(known), model: row.expect(known) }
     }
 
-    /// Returns this profile with the overrides in `lines` applied. The result is leaked and lives until the process
-    /// exits.
+    /// Returns a copy of this profile in which the settings in `lines` override the built-in capabilities. The copy is
+    /// leaked, so it lives until the process exits.
     pub(crate) fn with_overrides(self, lines: &toml::Table) -> Result<Self, String> {
         let known = "a profile is made of the table";
         let row = TABLE.models.iter().position(|row| std::ptr::eq(row, self.model)).expect(known);
@@ -196,13 +199,13 @@ impl Profile {
         Ok(Self { vendor: Box::leak(Box::new(vendor)), model: Box::leak(Box::new(model)) })
     }
 
-    /// Returns the model's context window and maximum output in tokens, where known.
+    /// Returns `(context window, maximum output)` of the model, in tokens. Each is `None` if unknown.
     pub fn limits(self) -> (Option<u64>, Option<u64>) {
         (self.model.context, self.model.output)
     }
 
-    /// Returns the price of a cache write as a percentage of the input token price, for lifetimes of minutes and of
-    /// hours.
+    /// Returns the price of writing to the prompt cache, as a percentage of the input token price. The first value is
+    /// for cache entries that last minutes, and the second for entries that last hours.
     pub fn cache_write_percent(self) -> [u64; 2] {
         self.model.cache_write_percent
     }
@@ -217,14 +220,16 @@ impl Profile {
         self.model.of == "openai"
     }
 
-    /// Returns whether OpenAI serves the model better through the Responses API.
+    /// Returns whether OpenAI's Responses API should be preferred over Chat Completions for this model, because the
+    /// model works better with it.
     pub fn prefers_responses_api(self) -> bool {
         self.model.wants_responses
     }
 }
 
-/// Returns a model's name without the prefixes of resellers (`us.anthropic.claude-..`, `us.openai.gpt-..`, `deepseek/deepseek-chat`) and of
-/// fine-tuned models (`ft:gpt-4o-..`). Vertex AI's `claude-sonnet-4@20250514` becomes `claude-sonnet-4-20250514`.
+/// Normalizes a model name for the capability lookup by removing reseller prefixes (`us.anthropic.`, `us.openai.`,
+/// `deepseek/`) and the fine-tuning prefix `ft:`. Vertex AI's `claude-sonnet-4@20250514` becomes
+/// `claude-sonnet-4-20250514`.
 fn base_name(model: &str) -> String {
     let name = model.rsplit('/').next().unwrap_or(model).to_ascii_lowercase();
     match name.find("claude") {
@@ -237,7 +242,8 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
 }
 
-/// The output length in tokens that every model supports, among the APIs that require an output limit.
+/// The output token limit to use when an API requires one and the model's maximum is unknown. Every model behind such
+/// an API supports this many tokens.
 const SAFE_OUTPUT_TOKENS: u64 = 4_096;
 
 impl Profile {
@@ -246,20 +252,22 @@ impl Profile {
         cap.min(self.model.output.unwrap_or(u64::MAX)).max(self.vendor.output_min)
     }
 
-    /// Returns whether the output token limit must use OpenAI's newer field name. OpenAI's reasoning models accept only
-    /// that name, but older Azure versions do not accept it.
+    /// Returns whether the output token limit must be sent as `max_completion_tokens` instead of `max_tokens`. OpenAI's
+    /// reasoning models accept only the newer name, but older Azure API versions reject it.
     pub(crate) fn requires_newer_cap_field(self) -> bool {
         self.model.of != "openai" || self.model.thinking != ThinkingStyle::None
     }
 }
 
 impl Model {
-    /// Returns the model's maximum output tokens, or a limit that all such models support if the maximum is unknown.
+    /// Returns the model's maximum number of output tokens, or the conservative default `SAFE_OUTPUT_TOKENS` if the
+    /// maximum is unknown.
     pub(crate) fn output_max(&self) -> u64 {
         self.output.unwrap_or(SAFE_OUTPUT_TOKENS)
     }
 
-    /// Returns a replacement for a `thinking` value that this Claude model does not accept.
+    /// Converts `raw`, the JSON of a request's `thinking` field, to a value that this Claude model accepts. Returns
+    /// `None` if no change is needed.
     ///
     /// Claude models differ in their support for budgets and in the value that disables thinking.
     pub(crate) fn adapt_thinking(&self, raw: &str) -> Option<String> {

@@ -41,7 +41,8 @@ impl FieldNames for ChatFields {
     }
 }
 
-/// Parses the outline of a Chat Completions request.
+/// Parses a Chat Completions request into a `RequestOutline`, a shallow summary of its top-level fields such as the
+/// model and the stream flag.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.

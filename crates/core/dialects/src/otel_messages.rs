@@ -16,7 +16,8 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use simdutf8::basic::from_utf8;
 
-/// Converts a request to two JSON texts: the separate system instructions, if any, and the messages.
+/// Converts a request to the OpenTelemetry message format. Returns `(system instructions, messages)` as JSON texts,
+/// where the instructions are `None` if the request has none outside its messages.
 ///
 /// A request that cannot be translated is recorded as a single part that contains the client's raw body.
 pub fn from_request(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::borrow::Cow;
 
-/// The largest body that takes negligible time to parse and write once its request has capacity.
+/// The size in bytes up to which a request body counts as small. Parsing and rewriting a small body takes negligible
+/// time, so it is done inline once the request has been granted capacity.
 ///
 /// JSON is processed at about a gigabyte per second. A context of 200,000 tokens has roughly this size.
 pub const SMALL_BYTES_MAX: usize = 1 << 20;
@@ -21,12 +22,12 @@ pub const SMALL_BYTES_MAX: usize = 1 << 20;
 pub struct UpstreamBody {
     /// The serialized request.
     pub body: SegmentedBytes,
-    /// The rewrites to reverse in the response.
+    /// The changes made to the request, such as renamed tools, that must be undone in the response.
     pub rewrites: Rewrites,
-    /// The omitted fields, which the model does not support and the client can work without. Known fields use OpenAI's
-    /// names, and other fields use their paths.
+    /// The request fields that were dropped because the model does not support them and the client can do without them.
+    /// Known fields are listed by their OpenAI name, and other fields by their JSON path.
     pub omitted: Vec<Cow<'static, str>>,
-    /// The fields that were changed so that the model accepts them, by OpenAI's names.
+    /// The request fields whose values were changed so that the model accepts them, listed by their OpenAI names.
     pub changed: Vec<&'static str>,
 }
 
@@ -123,15 +124,15 @@ fn build_untranslated_body(
     UpstreamBody { body: share_memory(body, written), changed, ..UpstreamBody::default() }
 }
 
-/// Clamps the client's or the gateway's output token limit to the model's range. A limit of 0 is kept in passthrough
-/// requests, because Anthropic clients use it to warm the cache.
+/// Returns the output token limit `changes.output_max`, clamped to the range that the model accepts. A limit of 0 is
+/// kept if the request is not translated, because Anthropic clients use it to warm the prompt cache.
 fn clamp_output_cap(outline: &RequestOutline, to: Wire, changes: RequestChanges<'_>) -> Option<u64> {
     let fills_cache = |cap: &u64| *cap == 0 && outline.wire == to;
     changes.output_max.map(|cap| if fills_cache(&cap) { cap } else { changes.profile.clamp_output_cap(cap) })
 }
 
-/// Wraps `written`, which was derived from `body`. Both stay in memory equally long, so a large request shares its long
-/// strings with `body`.
+/// Converts the rewritten request `written` to `SegmentedBytes`. If the original `body` is large, the result points to
+/// the long strings in `body` instead of keeping copies. This saves memory, because both are kept for the same time.
 pub fn share_memory(body: &Bytes, written: Bytes) -> SegmentedBytes {
     if body.len() <= SMALL_BYTES_MAX { written.into() } else { SegmentedBytes::from_shared(body, &written) }
 }

@@ -4,7 +4,7 @@
 use crate::chat::{Media, MediaKind, Part, Request, Role, Source};
 use crate::models::Profile;
 
-/// The base64 prefixes of image formats, with their media types.
+/// The first characters of the base64 encoding of each image format, paired with the format's media type.
 const IMAGE_PREFIXES: [(&str, &str); 4] =
     [("/9j/", "image/jpeg"), ("iVBORw0KGgo", "image/png"), ("R0lGOD", "image/gif"), ("UklGR", "image/webp")];
 
@@ -15,7 +15,8 @@ pub(crate) fn correct_media_type(label: &str, data: &str) -> Option<&'static str
     known.or((label == "image/jpg").then_some("image/jpeg")).filter(|kind| *kind != label)
 }
 
-/// Repairs the parts that the model would reject. Returns whether the request changed.
+/// Fixes request content that the model would reject, such as blank text parts and images with the wrong media type.
+/// Returns whether the request changed.
 pub(crate) fn repair(request: &mut Request, profile: Profile) -> bool {
     let mut is_changed = false;
     for turn in &mut request.turns {

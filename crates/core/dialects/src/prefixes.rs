@@ -9,14 +9,16 @@ use crate::request_outline::RequestOutline;
 use crate::tokens::TokenSource;
 use std::hash::{DefaultHasher, Hasher};
 
-/// The shortest prefix that is selected by length alone, in bytes.
+/// The length in bytes of the shortest fixed-length prompt prefix that is hashed. Further prefixes are hashed at each
+/// doubling of this length.
 const PREFIX_BYTES_MIN: u64 = 512;
 
-/// The number of earlier requests in a conversation to hash. More than one is needed because the last may have been
-/// withdrawn.
+/// The number of a conversation's most recent earlier requests that are hashed as prompt prefixes. One is not enough,
+/// because the client may have withdrawn its last request.
 const EARLIER_REQUESTS_MAX: usize = 2;
 
-/// The prefix hashes of one prompt.
+/// Hashes of several leading portions of one prompt. They identify the prefixes that an inference engine may have in
+/// its prompt cache.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prefixes {
     /// The text length in bytes and the hash of each prefix, shortest first. The last entry covers the full prompt.
@@ -97,7 +99,8 @@ impl PrefixHasher {
     }
 }
 
-/// Returns the raw JSON role of a turn, or the type of an item that has no role.
+/// Returns the `role` field of a conversation turn as raw JSON, including the quotes. Falls back to the `type` field,
+/// and then to an empty string.
 fn role<'a>(turn: &JsonNode<'a>) -> &'a str {
     turn.fields().ok().and_then(|mut fields| fields.take("role").or_else(|| fields.take("type"))).unwrap_or_default()
 }

@@ -3,17 +3,18 @@
 use crate::Wire;
 use crate::models::{self, Profile};
 
-/// The overridden profiles of one target, by wire format.
+/// The model capability profiles of one target with the operator's overrides applied, one for each wire format.
 #[derive(Clone, Debug, Default)]
 pub struct ProfileOverrides(Vec<(Wire, Profile)>);
 
-/// The error for an invalid override line.
+/// The error for an invalid line in a target's model capability overrides.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct OverrideError(String);
 
 impl ProfileOverrides {
-    /// Builds the profiles from lines in the syntax of `models.toml`, such as `forced_tools = false`.
+    /// Builds a target's model capability profiles from the operator's overrides. Each string in `takes` is one line in
+    /// the syntax of `models.toml`, such as `forced_tools = false`.
     ///
     /// Each line overrides the model's default. `of = "openai"` or `of = "compatible"` selects the provider whose
     /// defaults apply. The profiles live until the process exits.

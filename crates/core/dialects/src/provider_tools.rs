@@ -11,7 +11,7 @@ use crate::json_writer::object_text;
 use crate::request_outline::RequestOutline;
 use simdutf8::basic::from_utf8;
 
-/// A provider-run tool that costs more than the tokens of its results.
+/// A kind of tool that the provider runs itself and charges for, in addition to the tokens of the tool's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToolKind {
     /// Searches the web.
@@ -40,7 +40,8 @@ impl ToolKind {
     ];
 }
 
-/// Prefixes of tool types, and of member names in Google's format. A tool without a kind costs only the tokens of its results.
+/// Maps a name prefix to the kind of provider-run tool. The name is the tool's `type`, or its field name in Google's
+/// format. `None` means that the tool has no fee beyond the tokens of its results.
 const TYPES: [(&str, Option<ToolKind>); 21] = [
     ("web_search", Some(ToolKind::WebSearch)),
     ("x_search", Some(ToolKind::WebSearch)),
@@ -65,23 +66,24 @@ const TYPES: [(&str, Option<ToolKind>); 21] = [
     ("video_read", None),
 ];
 
-/// The most tools that are kept for one request. Further ones repeat a type, which providers reject.
+/// The maximum number of provider-run tools that are read from one request. A request with more must repeat a tool
+/// type, which providers reject anyway.
 const TOOLS_MAX: usize = 32;
 
 /// A provider-run tool in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProviderTool {
-    /// The tool's type as the request spells it.
+    /// The tool's type name exactly as it appears in the request, such as `web_search`.
     pub name: String,
-    /// The fee that a call incurs. `None` if a call costs only tokens.
+    /// The kind of tool, which determines the fee for a call. `None` if a call costs only tokens.
     pub kind: Option<ToolKind>,
-    /// Whether the API has a field that limits the billed calls.
+    /// Whether the API has a request field, such as `max_uses`, that limits the number of billed calls to this tool.
     pub supports_cap: bool,
-    /// The limit that the client set.
+    /// The maximum number of calls to this tool that the client set in the request, if any.
     pub client_cap: Option<u32>,
     /// The model that the tool calls, if the request names one.
     pub model: Option<Box<str>>,
-    /// The advisor's output limit for each call.
+    /// The output token limit for each call to Anthropic's advisor tool, which consults another model.
     pub max_tokens: Option<u64>,
     /// The options of the image generation tool.
     pub image_options: ImageOptions,
@@ -109,7 +111,8 @@ fn parse_count(raw: &str) -> Option<u32> {
     raw.parse::<f64>().ok().filter(|count| *count >= 0.0).map(|count| count as u32)
 }
 
-/// Reads one element of `tools`. In Google's format, an element can hold several tools.
+/// Returns the provider-run tools in `raw`, which is one element of a request's `tools` array. In Google's format, one
+/// element can contain several tools.
 fn read(wire: Wire, raw: &str) -> Vec<ProviderTool> {
     let Some(Members(members)) = Members::parse(raw) else { return Vec::new() };
     let member = |name: &str| members.iter().rfind(|(known, _)| known == name).map(|(_, raw)| *raw);
@@ -147,22 +150,24 @@ fn read(wire: Wire, raw: &str) -> Vec<ProviderTool> {
     names.into_iter().filter_map(tool).collect()
 }
 
-/// The limit on the calls of provider-run tools that a budget allows.
+/// Limits on how many times one request may call a provider-run tool, so that the tool fees stay within a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ToolCap {
-    /// The limit of a tool for which the client set none.
+    /// The maximum number of calls to a tool if the client did not set a limit.
     pub default: u32,
-    /// The limit that also overrides the client's.
+    /// The upper bound on the number of calls to a tool. It applies even if the client set a higher limit.
     pub max: u32,
 }
 
 impl ToolCap {
-    /// Returns the limit of a tool.
+    /// Returns the maximum number of calls to a tool: the client's limit, or `default` if there is none, capped at
+    /// `max`.
     pub fn limit(self, client_cap: Option<u32>) -> u32 {
         client_cap.unwrap_or(self.default).min(self.max)
     }
 
-    /// Writes the limits into a request. Returns the new body and the name of the field, or `None` if the client's limits already hold.
+    /// Sets the tool call limits in a request body. Returns the new body and the name of the field that was set
+    /// (`max_tool_calls` or `max_uses`), or `None` if the body needs no change.
     pub fn apply(self, wire: Wire, body: &[u8]) -> Option<(String, &'static str)> {
         let Members(members) = Members::from_body(body)?;
         if wire == Wire::Responses {
@@ -189,7 +194,8 @@ impl ToolCap {
         is_changed.then_some((written, "max_uses"))
     }
 
-    /// Returns the object with exactly one `field` that holds the limit, or `None` if it already has that.
+    /// Serializes `members` as a JSON object in which `field` appears exactly once and is set to the allowed number of
+    /// tool calls. Returns `None` if the object needs no change.
     fn with_limit(self, members: &[(std::borrow::Cow<'_, str>, &str)], field: &str) -> Option<String> {
         let set: Vec<_> = members.iter().filter(|(name, _)| name == field).map(|(_, raw)| parse_count(raw)).collect();
         let limit = self.limit(set.last().copied().flatten());

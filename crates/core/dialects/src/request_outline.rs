@@ -22,7 +22,7 @@ use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The maximum number of choices, which matches OpenAI's limit on `n`.
+/// The maximum number of completions that one request may ask for. It matches OpenAI's limit on the `n` parameter.
 const CHOICES_MAX: u64 = 128;
 /// The largest accepted output token limit. No model generates more in one response, so larger values are mistakes.
 const OUTPUT_MAX: u64 = 1 << 31;
@@ -44,7 +44,8 @@ pub struct RequestOutline {
     /// Whether a field besides `model` can make an upstream use another model.
     pub has_extra_model_fields: bool,
     pub(super) caps: Vec<OutputCapField>,
-    /// The objects that should contain the output token limit but omit it.
+    /// The positions of the Gemini `generationConfig` objects that have no output token limit, so that the gateway can
+    /// insert one.
     pub(super) cap_parents: Vec<OutputCapParent>,
     pub(super) stream_options: Vec<Range<usize>>,
     prompts: Vec<NamedRange>,
@@ -73,17 +74,19 @@ pub(super) struct OutputCapParent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TopField {
     Model,
-    /// A named field that contains model input.
+    /// A field that contains the prompt or part of it, such as `messages`. The payload is the field name.
     Prompt(&'static str),
     Stream,
     StreamOptions,
-    /// A named field that contains an output token limit.
+    /// A field that contains an output token limit, such as `max_tokens`. The payload is the field name.
     Cap(&'static str),
     Choices,
     ServiceTier,
-    /// A named field whose raw JSON also counts as model input.
+    /// A field that contains tool definitions or an output schema, whose raw JSON counts toward the input tokens. The
+    /// payload is the field name.
     Schema(&'static str),
-    /// A named field that later processing steps look up.
+    /// A field whose position is only recorded, so that later processing steps can look up its value. The payload is
+    /// the field name.
     Other(&'static str),
     /// Gemini's `generationConfig`.
     Generation,
@@ -115,7 +118,8 @@ impl<N: FieldNames> Field for KnownTopField<N> {
     }
 }
 
-/// Parses the outline of a request.
+/// Parses a request body into a [`RequestOutline`] without building a JSON tree. `N` supplies the field names of the
+/// API format.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -139,8 +143,8 @@ pub(crate) fn read<N: FieldNames>(wire: Wire, body: &[u8]) -> Result<RequestOutl
     Ok(outline)
 }
 
-/// Parses the outline of a request to the endpoint type `kind`. `named` classifies fields according to that type's
-/// table entry.
+/// Parses a request for the endpoint type `kind` into a [`RequestOutline`]. `named` maps each top-level field name to
+/// its meaning for that endpoint type.
 pub(crate) fn read_kind(
     kind: &'static EndpointKind,
     body: &[u8],
@@ -301,12 +305,14 @@ impl RequestOutline {
         members.filter(|(name, raw)| name == "role" && *raw == DEVELOPER).map(|(_, raw)| range_in(text, raw)).collect()
     }
 
-    /// Returns the byte range of a field that was recorded for later processing steps.
+    /// Returns the byte range of the value of the top-level field `name` in the request body. Only the fields in
+    /// `other_fields`, such as `metadata`, can be found.
     pub(super) fn field_range(&self, name: &str) -> Option<Range<usize>> {
         self.other_fields.iter().rfind(|(known, _)| *known == name).map(|(_, at)| at.clone())
     }
 
-    /// Returns the raw value of a recorded top-level field. If the field is duplicated, returns the last value.
+    /// Returns the raw JSON value of the top-level field `name`, or `None` if the field is absent or the outline does
+    /// not track it. If the field is duplicated, returns the last value.
     pub fn member<'a>(&self, body: &'a [u8], name: &str) -> Option<&'a str> {
         let mut known = self.other_fields.iter().chain(&self.schemas).chain(&self.prompts);
         let (_, at) = known.rfind(|(known, _)| *known == name)?;
@@ -343,8 +349,8 @@ impl RequestOutline {
         serde_json::from_str::<Metadata>(self.member(body, "metadata")?).ok()?.user_id
     }
 
-    /// Counts input tokens like [`RequestOutline::count_prompt`], but returns `None` if more than [`INLINE_BYTES_MAX`]
-    /// bytes of text are new to the tokenizer.
+    /// Counts input tokens like [`RequestOutline::count_prompt`], but only if that is quick. Returns `None` if more
+    /// than [`INLINE_BYTES_MAX`] bytes of text are not in the token count cache and would have to be tokenized.
     pub fn count_cached_prompt(&self, body: &[u8], tokenizer: Tokenizer) -> Option<u64> {
         let mut meter = Meter::new(tokenizer).with_byte_limit(INLINE_BYTES_MAX);
         let tokens = self.count_with(&mut meter, body);

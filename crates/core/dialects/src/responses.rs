@@ -41,7 +41,8 @@ impl FieldNames for ResponsesFields {
     }
 }
 
-/// Parses the outline of a Responses request.
+/// Parses a Responses request into a `RequestOutline`, a shallow summary of its top-level fields such as the model and
+/// the stream flag.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
@@ -49,7 +50,7 @@ pub fn parse_outline(body: &[u8]) -> Result<RequestOutline, Error> {
     request_outline::read::<ResponsesFields>(Wire::Responses, body)
 }
 
-/// The conversation state options of a Responses request.
+/// The fields of a Responses request that control server-side conversation history: `store` and `previous_response_id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateOptions {
     /// Whether the response should be stored.
@@ -75,8 +76,8 @@ impl Field for StateField {
     }
 }
 
-/// Parses the conversation state options of a request. A malformed body yields the defaults and is rejected later by
-/// the full parser.
+/// Reads `store` and `previous_response_id` from a Responses request. A malformed body yields the defaults, because the
+/// full parser rejects it later.
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] if a field has the wrong type or requests a background response. The error names the

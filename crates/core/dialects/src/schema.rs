@@ -31,8 +31,8 @@ pub(crate) fn with_properties(schema: String) -> String {
     })
 }
 
-/// Rewrites a schema for Anthropic's structured outputs, which require closed objects and do not support value
-/// constraints.
+/// Rewrites a JSON Schema for Anthropic's structured outputs. Sets `additionalProperties: false` on every object and
+/// removes the unsupported value constraints, such as `minimum` and `pattern`.
 ///
 /// Source: `lib/_parse/_transform.py` in Anthropic's Python SDK, 2026-12.
 pub(crate) fn close_objects(schema: &str) -> String {
@@ -40,12 +40,14 @@ pub(crate) fn close_objects(schema: &str) -> String {
     object_text(|o| write_closed(o, &members, DEPTH_MAX - 1))
 }
 
-/// Returns the members of a nested schema, or `None` if the schema is copied unchanged.
+/// Parses the subschema `raw` into its fields so that it can be rewritten. Returns `None` if it is not an object or the
+/// remaining `depth` is 0, in which case the caller copies it unchanged.
 fn nested_members(raw: &str, depth: usize) -> Option<Members<'_>> {
     (depth > 0).then(|| Members::parse(raw)).flatten()
 }
 
-/// Writes a schema with `depth` more levels below it. All levels write to one buffer, so that the innermost text is copied once.
+/// Writes the fields of a schema to `o` with the changes described in [`close_objects`], recursing at most `depth` more
+/// levels. All levels write to the same buffer, so deeply nested text is copied only once.
 fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize) {
     let is_object = members.iter().any(|(name, raw)| name == "type" && *raw == "\"object\"" || name == "properties");
     for (name, raw) in members {

@@ -8,7 +8,8 @@ use std::ops::Range;
 /// The minimum length of a string that is shared instead of copied, in bytes.
 const SHARED_MIN: usize = 1 << 10;
 
-/// The number of trailing bytes used as the lookup key for a string.
+/// The number of bytes at the end of a long string that are used as its hash map key when matching strings between the
+/// original and the rewritten body.
 const TAIL_KEY_BYTES: usize = 32;
 
 /// A byte sequence stored in one or more segments.
@@ -49,8 +50,8 @@ impl SegmentedBytes {
         }
     }
 
-    /// Splits `written` into segments in which the long strings that also occur in `source` refer to the memory of
-    /// `source`.
+    /// Builds a segmented copy of the JSON text `written`. Long strings that also occur in `source` are not copied, and
+    /// point into the memory of `source` instead.
     pub fn from_shared(source: &Bytes, written: &[u8]) -> Self {
         let mut known: HashMap<&[u8], VecDeque<Range<usize>>> = HashMap::new();
         for at in long_strings(source) {
@@ -96,7 +97,8 @@ impl SegmentedBytes {
         pieces.filter(|piece| !source.as_ptr_range().contains(&piece.as_ptr())).map(Bytes::len).sum()
     }
 
-    /// Replaces the last piece, which is the last to be dropped when the body is sent.
+    /// Replaces the last segment with the result of `wrap`. That segment is dropped last when the body is sent, so a
+    /// guard attached to it lives as long as the body.
     pub fn map_last(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
         let last = self.rest.last_mut().unwrap_or(&mut self.first);
         *last = wrap(std::mem::take(last));

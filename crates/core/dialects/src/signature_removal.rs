@@ -42,7 +42,8 @@ fn members_text(
     })
 }
 
-/// Writes a part without its signature, or omits a signed reasoning block. Returns whether the part was signed.
+/// Copies a content part to `array` without its reasoning signature. Gemini parts are kept with the signature removed
+/// or replaced, while reasoning blocks of other formats are omitted entirely. Returns whether the part was signed.
 fn write_unsigned(array: &mut Array<'_>, part: &JsonNode<'_>, wire: Wire) -> bool {
     let is_signed = match wire {
         Wire::Gemini => return write_unsigned_gemini(array, part),

@@ -15,11 +15,12 @@ use memchr::memmem;
 /// The separator between the provider name and the signature. Signatures never contain this character.
 const TAG_SEPARATOR: char = ':';
 
-/// The prefix of reasoning text that is stored in a tool call's signature. The result is base64-encoded, because Gemini
-/// clients treat signatures as bytes.
+/// The marker at the start of a tool call signature in which the gateway has embedded reasoning text. Marker and text
+/// are base64-encoded together, because Gemini clients treat signatures as bytes.
 const REASONING_PREFIX: &[u8] = b"tokligence-thoughts:";
 
-/// Encodes unsigned reasoning as the signature of the following tool call. Gemini agents send back only that signature.
+/// Embeds reasoning text that has no signature in a synthetic signature for the tool call that follows it. This
+/// preserves the reasoning across turns, because Gemini agents send back only the signature.
 pub(crate) fn encode_reasoning(reasoning: &str) -> String {
     STANDARD.encode([REASONING_PREFIX, reasoning.as_bytes()].concat())
 }
@@ -32,20 +33,22 @@ pub(crate) fn decode_reasoning(signature: &str) -> Option<String> {
     String::from_utf8(bytes.strip_prefix(REASONING_PREFIX)?.to_vec()).ok()
 }
 
-/// Tags a signature with its provider's name for a client of another API family. The result is base64-encoded for
-/// Gemini clients, which treat signatures as bytes.
+/// Prefixes a reasoning signature with `vendor:`, so that its provider can be identified when a client of another API
+/// family sends it back. For Gemini clients, which treat signatures as bytes, the prefixed signature is base64-encoded.
 pub(crate) fn tag_signature(vendor: &str, signature: &str, client: Family) -> String {
     let named = format!("{vendor}{TAG_SEPARATOR}{signature}");
     if client.vendor().signatures_are_bytes { STANDARD.encode(named) } else { named }
 }
 
-/// Decodes a tagged, base64-encoded signature that a Gemini client sent back.
+/// Decodes a base64 signature that a Gemini client sent back into the `vendor:signature` form. Returns `None` if the
+/// signature was not produced by [`tag_signature`].
 fn decode_tagged(signature: &str) -> Option<String> {
     let is_named = Family::ALL.iter().any(|family| signature.starts_with(&family.vendor().signature_prefixes[1][1..]));
     String::from_utf8(STANDARD.decode(Some(signature).filter(|_| is_named)?).ok()?).ok()
 }
 
-/// Removes the signatures that the target provider would reject, and strips the tags from the others.
+/// Prepares a request's reasoning signatures for an upstream of the API family `to`. Removes the signatures of other
+/// providers, which it would reject, and strips the gateway's `vendor:` prefix from the remaining ones.
 pub(crate) fn adapt(request: &mut Request, from: Family, to: Family) {
     let fits = |seal: &mut String| {
         if let Some(named) = from.vendor().signatures_are_bytes.then(|| decode_tagged(seal)).flatten() {
@@ -82,7 +85,8 @@ fn is_from_openai(signature: &str) -> bool {
     signature.starts_with("gAAAA")
 }
 
-/// Returns whether a passthrough request may contain reasoning from other providers.
+/// Quickly checks whether a request that is forwarded without translation may contain reasoning from a provider other
+/// than the one behind `wire`. False positives are possible.
 pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     if wire.signed_arrays().is_none() {
         return false;
@@ -92,7 +96,8 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
         || wire.family().vendor().signatures_are_bytes && contains(&reasoning_json_prefix())
 }
 
-/// Returns a passthrough request without reasoning from other providers, or `None` if it has no such reasoning.
+/// Removes other providers' reasoning, which the upstream would reject, from a request that is forwarded without
+/// translation. Returns the new body, or `None` if there is nothing to remove.
 pub(crate) fn strip_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.signed_arrays()?;
     let family = wire.family();
@@ -123,12 +128,14 @@ fn find_string_prefix(body: &[u8], start: &str) -> Option<usize> {
     memmem::find_iter(body, start).find(|at| !body[..*at].ends_with(b"\\"))
 }
 
-/// Returns the JSON prefix of a signature that contains reasoning text, including the opening quote.
+/// Returns the text that every signature from [`encode_reasoning`] starts with in a JSON body, including the opening
+/// quote.
 fn reasoning_json_prefix() -> String {
     format!("\"{}", STANDARD.encode(&REASONING_PREFIX[..REASONING_PREFIX.len() / 3 * 3]))
 }
 
-/// Replaces each signature that contains another model's reasoning with Google's placeholder for a missing signature.
+/// Replaces each signature created by [`encode_reasoning`] with Google's placeholder for a missing signature. Returns
+/// the new body, or `None` if `body` has no such signature.
 fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
     let start = reasoning_json_prefix();
     let mut out = Vec::new();
@@ -142,7 +149,8 @@ fn strip_embedded_reasoning(body: &[u8]) -> Option<Vec<u8>> {
     (rest.len() < body.len()).then(|| [&out, rest].concat())
 }
 
-/// Returns the JSON prefixes of other providers' tagged signatures.
+/// Returns the prefixes that identify a reasoning signature as coming from a provider other than `own_family`. Each
+/// prefix includes the opening quote of the JSON string.
 fn foreign_prefixes(own_family: Family) -> impl Iterator<Item = &'static str> {
     let forms = if own_family.vendor().signatures_are_bytes { 2 } else { 1 };
     let others = Family::ALL.into_iter().filter(move |family| *family != own_family);

@@ -91,8 +91,9 @@ fn thinking_edit(
     Some((range_in(body, raw), quoted(supported)))
 }
 
-/// Adds the edits that set the output token limit. A duplicate field that is `null` also gets the limit, because a
-/// parser that uses that duplicate would otherwise see no limit.
+/// Adds the edits that set the output token limit to `edits`, or to `first` if a new top-level field is needed.
+/// Duplicate limit fields that are `null` are overwritten too, because an upstream that reads such a duplicate would
+/// otherwise see no limit.
 fn splice_caps(
     outline: &RequestOutline,
     changes: RequestChanges<'_>,
@@ -160,8 +161,8 @@ fn include_usage_edits(body: &Bytes, at: &Range<usize>) -> Vec<(Range<usize>, St
     off.map(|part| (at.start + part.start..at.start + part.end, "true".to_owned())).collect()
 }
 
-/// Applies the edits to `body`. A small body is copied, which is cheaper than sending segments. A large body shares its
-/// unchanged bytes with the result.
+/// Replaces each byte range in `edits` with its new text. For a large body, the result shares the unchanged bytes with
+/// `body`. A small body is copied instead, which is cheaper than sending it in segments.
 fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> SegmentedBytes {
     if edits.is_empty() {
         return body.clone().into();

@@ -29,7 +29,8 @@ pub struct EventTooLarge;
 
 /// A consumer that inspects the data of each event for [`Scanner::push`].
 pub trait EventInspector {
-    /// Returns which part of an event to forward to the client.
+    /// Inspects the data of one event and returns whether to forward the event to the client, discard it, or forward it
+    /// with a byte range removed.
     fn inspect(&mut self, data: &[u8]) -> EventAction;
     /// Returns whether the end-of-stream marker has been seen. Everything after the marker is ignored.
     fn is_done(&self) -> bool;
@@ -73,7 +74,8 @@ impl Scanner {
         Ok(remove_ranges(chunk.slice(..scan.end), &scan.removals))
     }
 
-    /// Handles the end of the stream and returns the last event if it lacks its terminating blank line.
+    /// Processes the end of the stream. If the last event was still buffered because it lacks its terminating blank
+    /// line, returns the bytes of it to forward. Otherwise returns empty bytes.
     pub fn finish(&mut self, inspector: &mut impl EventInspector) -> Bytes {
         let rest = self.pending.split().freeze();
         self.line_start = 0;
@@ -93,9 +95,9 @@ impl Scanner {
 struct Scan {
     /// The offset just after the last complete event.
     end: usize,
-    /// The offset of the incomplete line.
+    /// The offset just after the last newline that was scanned, where the next scan resumes.
     line_start: usize,
-    /// The byte ranges to remove, in order.
+    /// The byte ranges to remove from the stream before it is forwarded, in ascending order.
     removals: Vec<Range<usize>>,
 }
 
@@ -138,7 +140,8 @@ fn end_event(
     Ok(())
 }
 
-/// Returns the data of an event, together with its offset if the data is a single line.
+/// Returns the contents of the `data:` lines of a server-sent event, joined by newlines, or `None` if it has none. The
+/// second value is the offset of the data within `event`, and is set only if there is a single data line.
 fn event_data(event: &[u8]) -> Option<(Cow<'_, [u8]>, Option<usize>)> {
     let mut found: Option<(Cow<'_, [u8]>, Option<usize>)> = None;
     let mut start = 0;

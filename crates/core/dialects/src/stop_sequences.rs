@@ -8,7 +8,8 @@ use crate::chat::{Block, Event, StopReason};
 #[derive(Debug)]
 pub(crate) struct StopFilter {
     sequences: Vec<String>,
-    /// The buffered end of the open text block, which may be the start of a stop sequence.
+    /// The end of the current text block that has not been emitted yet, because it may turn out to be the start of a
+    /// stop sequence.
     buffered: String,
     is_text: bool,
     /// The stop sequence that ended the response.
@@ -26,7 +27,8 @@ impl StopFilter {
         })
     }
 
-    /// Filters the events at index `from` and later, in place.
+    /// Applies the stop sequences to `events[from..]` in place. Output from the first match onward is removed, and text
+    /// that may be the start of a match is held back.
     pub(crate) fn apply(&mut self, events: &mut Vec<Event>, from: usize) {
         for event in events.split_off(from) {
             match event {
@@ -55,7 +57,8 @@ impl StopFilter {
         }
     }
 
-    /// Emits the buffered text that precedes a stop sequence or cannot be the start of one.
+    /// Emits the buffered text that is safe to send. If the buffer contains a stop sequence, that is the text before
+    /// it. Otherwise it is everything except an ending that may be the start of a stop sequence.
     fn emit_safe_text(&mut self, events: &mut Vec<Event>) {
         let found = self.sequences.iter().filter_map(|word| Some((self.buffered.find(word.as_str())?, word))).min();
         if let Some((at, word)) = found {

@@ -8,7 +8,8 @@ use std::borrow::Cow;
 /// The length of a Unicode escape such as `\ud83c`.
 const ESCAPE_LEN: usize = 6;
 
-/// A high surrogate that is buffered until its low surrogate arrives.
+/// Rejoins UTF-16 surrogate pairs whose two escapes arrive in separate stream events. Holds the high surrogate's escape
+/// until the low surrogate arrives.
 #[derive(Debug, Default)]
 pub(crate) struct SurrogateJoiner(Option<String>);
 

@@ -19,10 +19,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use stream::TextId;
 
-/// The maximum number of levels of JSON nested in strings that are visited.
+/// The maximum depth to which JSON embedded in a JSON string is parsed and visited. Anything nested deeper is visited
+/// as plain text.
 const DEPTH_MAX: usize = 4;
 
-/// The bytes of a field name, tool name or media type that describe a text. They are read again for every value that they describe.
+/// The maximum number of bytes read from a field name, tool name or media type when building the context of a text.
+/// These labels are read again for each value, so the limit keeps very long labels from slowing the scan.
 const LABEL_BYTES_MAX: usize = 256;
 
 /// The context in which a text appears.
@@ -50,7 +52,7 @@ pub trait TextVisitor {
     /// Visits a text and returns its replacement, or `None` to keep it.
     fn visit_text(&mut self, place: &TextContext<'_>, text: &str) -> Option<String>;
 
-    /// Reports content that the gateway cannot inspect, such as an image, a PDF or a file referenced by ID.
+    /// Called for content that the gateway cannot inspect, such as an image, a PDF or a file referenced by ID.
     fn visit_unreadable(&mut self);
 
     /// Visits the next chunk of a streamed text and returns the text to forward instead, or `None` to keep the chunk.
@@ -64,7 +66,8 @@ pub fn visit(body: &str, visitor: &mut dyn TextVisitor) -> Option<String> {
     visit_json(body, &TextContext::default(), &[], visitor, 0)
 }
 
-/// Works like [`visit`] for a stream event. `chunks` lists the chunks of streamed text in the event.
+/// Passes every text in a stream event to `visitor`, and returns the edited event or `None` if nothing was replaced.
+/// The strings at the ranges in `chunks` are pieces of longer streamed texts and go to [`TextVisitor::visit_chunk`].
 pub fn visit_event(event: &str, chunks: &[(Range<usize>, TextId)], visitor: &mut dyn TextVisitor) -> Option<String> {
     visit_json(event, &TextContext::default(), chunks, visitor, 0)
 }
@@ -179,7 +182,7 @@ fn reasoning_status(body: &str, frame: &Frame, member: &str) -> Option<Reasoning
     }
 }
 
-/// The classification of a JSON string.
+/// The kind of content in a JSON string, which determines whether and how it is passed to the visitor.
 enum StringKind {
     /// Protocol metadata, such as an ID, a type or a signature.
     Metadata,
@@ -265,7 +268,8 @@ fn decode_base64(encoded: &str) -> Option<String> {
     String::from_utf8(bytes.or_else(|_| URL_SAFE.decode(&unescaped)).ok()?).ok()
 }
 
-/// Returns whether a field contains application data rather than provider-defined structure.
+/// Returns whether the field named `member` holds arbitrary application data, such as tool call arguments or tool
+/// results, rather than fields defined by the provider's API.
 pub(crate) fn is_data(member: &str) -> bool {
     matches!(member, "input" | "args" | "arguments" | "response" | "result" | "output" | "partial_json")
 }
@@ -278,7 +282,8 @@ fn name<'a>(body: &'a str, token: &Token) -> &'a str {
     token.member.clone().map_or("", |at| label(body, at))
 }
 
-/// Returns the start of the string at this position, without its quotes.
+/// Returns the content of the JSON string at the byte range `at` in `body`, without its quotes and truncated to
+/// [`LABEL_BYTES_MAX`] bytes.
 fn label(body: &str, at: Range<usize>) -> &str {
     let inside = &body[at.start + 1..at.end - 1];
     &inside[..inside.floor_char_boundary(LABEL_BYTES_MAX)]

@@ -20,16 +20,19 @@ pub const PER_MESSAGE: u64 = 4;
 pub const PER_REQUEST: u64 = 8;
 /// The tokens counted per image, which is the maximum under OpenAI's tiling scheme.
 pub const PER_IMAGE: u64 = 1_445;
-/// The largest body that is counted on the async runtime's threads, in bytes.
+/// The size in bytes of the largest body whose tokens are counted directly on an async runtime thread instead of on a
+/// blocking thread.
 pub const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum size of a slice passed to the tokenizer, in bytes. Slicing keeps the cost linear for a single very long
 /// word.
 const SLICE_BYTES_MAX: usize = 16 << 10;
 
-/// The cache salt bit that distinguishes an escaped JSON string from plain text with the same bytes.
+/// A bit that is mixed into the token count cache key of an escaped JSON string, so that it does not share an entry
+/// with plain text that has the same bytes.
 const ESCAPED_SALT: u8 = 1 << 7;
-/// The cache salt bit that distinguishes request fragments from texts.
+/// A bit that is mixed into the token count cache key of a raw JSON fragment of a request, so that it does not share an
+/// entry with plain text that has the same bytes.
 const FRAGMENT_SALT: u8 = 1 << 6;
 
 static COUNT_CACHE: LazyLock<CountCache> = LazyLock::new(CountCache::new);
@@ -91,8 +94,8 @@ impl Tokenizer {
         self.count_within(RawString::Plain(text), &mut remaining_bytes).unwrap_or_default()
     }
 
-    /// Counts the tokens of a text that is cached or fits within `remaining_bytes` bytes, and returns `None` otherwise.
-    /// The length of an uncached text is subtracted from `remaining_bytes`.
+    /// Counts the tokens of a text while limiting the tokenizer's work. A cached text is free. An uncached text
+    /// subtracts its length from `remaining_bytes`, and `None` is returned if it is longer than that.
     fn count_within(self, written: RawString<'_>, remaining_bytes: &mut usize) -> Option<u64> {
         let read = || match written {
             RawString::Plain(text) => Cow::Borrowed(text),
@@ -133,7 +136,8 @@ impl Tokenizer {
     }
 }
 
-/// Returns an upper estimate for another provider's tokenizer: 1.5 times OpenAI's count.
+/// Converts a token count from OpenAI's tokenizer to an upper estimate for another provider's tokenizer, by multiplying
+/// it by 1.5.
 ///
 /// The factor is based on the providers' own comparisons but has not been checked against them. The
 /// `tokligence_prompt_count_ratio` metric shows how accurate it is.
@@ -178,11 +182,12 @@ pub struct Meter {
     tokenizer: Tokenizer,
     counted: u64,
     buffer: String,
-    /// The number of uncached bytes that may still be counted, or `None` once that limit has been exceeded.
+    /// The number of bytes of uncached text that the meter may still tokenize, or `None` once a text has exceeded that
+    /// allowance.
     remaining_bytes: Option<usize>,
 }
 
-/// A checkpoint of a [`Meter`].
+/// A saved state of a [`Meter`], to which [`Meter::roll_back`] can restore it.
 #[derive(Debug)]
 pub(crate) struct MeterCheckpoint {
     counted: u64,
@@ -200,7 +205,8 @@ impl Meter {
         Self { remaining_bytes: Some(bytes), ..self }
     }
 
-    /// Returns whether all text was counted without exceeding the limit.
+    /// Returns `false` if the meter has skipped text because it exceeded the limit set by [`Self::with_byte_limit`],
+    /// which makes the count incomplete.
     pub(crate) fn is_within_limit(&self) -> bool {
         self.remaining_bytes.is_some()
     }
@@ -210,7 +216,7 @@ impl Meter {
         self.tokenizer
     }
 
-    /// Counts a piece immediately.
+    /// Adds the tokens of `piece` to the count immediately, without buffering its text.
     pub fn add(&mut self, piece: TokenSource<'_>) {
         self.counted = self.counted.saturating_add(match piece {
             TokenSource::Message => PER_MESSAGE,
@@ -222,8 +228,8 @@ impl Meter {
         });
     }
 
-    /// Adds the cached token count of a request fragment without reading the fragment. On a cache miss, calls `count`
-    /// to add its pieces.
+    /// Adds the cached token count of the request fragment whose hash is `part`, so that the fragment need not be
+    /// parsed. On a cache miss, calls `count` to add the fragment's contents to the meter, and caches the result.
     pub(crate) fn add_cached(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
         if !self.is_within_limit() {
             return;
@@ -245,8 +251,8 @@ impl Meter {
         counted.unwrap_or_default()
     }
 
-    /// Adds a piece that may be a partial word. Text is buffered and counted only when the total is needed or the
-    /// buffer is full.
+    /// Adds a piece of streamed output, which may end in the middle of a word. Text is buffered and tokenized only when
+    /// the total is needed or the buffer is full.
     pub fn add_buffered(&mut self, piece: TokenSource<'_>) {
         match piece {
             TokenSource::Text(text) if self.buffer.len() + text.len() <= SLICE_BYTES_MAX => self.buffer.push_str(text),
@@ -259,8 +265,8 @@ impl Meter {
         }
     }
 
-    /// Creates a checkpoint before up to `bytes` bytes of text are buffered. Returns `None` if that is too much text to
-    /// roll back.
+    /// Saves the meter's state so that up to `bytes` bytes of text added afterward can be undone with
+    /// [`Self::roll_back`]. Returns `None` if that much text would not fit into the buffer.
     pub(crate) fn checkpoint(&mut self, bytes: usize) -> Option<MeterCheckpoint> {
         if bytes > SLICE_BYTES_MAX {
             return None;

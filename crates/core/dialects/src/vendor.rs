@@ -14,7 +14,8 @@ pub struct Vendor {
     pub name_in_traces: &'static str,
     /// The operation name of a generation request in traces. Source: OpenTelemetry, `gen_ai.operation.name`.
     pub operation: &'static str,
-    /// The API host and the version path, which users often omit.
+    /// The provider's API host name and its version path, e.g. `("api.openai.com", "/v1")`. Users often omit the
+    /// version path from a base URL.
     ///
     /// Sources: <https://platform.openai.com/docs/api-reference>, <https://docs.anthropic.com/en/api/overview>,
     /// <https://ai.google.dev/api>
@@ -25,8 +26,8 @@ pub struct Vendor {
     /// The environment variable from which the provider's SDK reads the API key. Sources: `openai/_client.py`,
     /// `anthropic/_client.py`, `google/genai/_api_client.py`.
     pub key_variable: &'static str,
-    /// The endpoint paths that users mistakenly leave at the end of a base URL. A trailing `/` means that more path
-    /// follows.
+    /// The endpoint paths, such as `/chat/completions`, that users mistakenly leave at the end of a base URL. An entry
+    /// that ends in `/`, such as `/models/`, is followed by further path segments in the URL.
     pub endpoints: &'static [&'static str],
     /// Whether the provider's SDK appends the API version to a base URL, so that users configure the URL without it.
     pub sdk_adds_version: bool,
@@ -34,22 +35,23 @@ pub struct Vendor {
     pub key_header: (&'static str, &'static str),
     /// A header that every request requires, with the value to use if the client omits it.
     pub required_header: Option<(&'static str, &'static str)>,
-    /// The name prefixes of provider-specific client headers, including SDK headers. Prefixes also match headers added
-    /// in the future.
+    /// The name prefixes of the client request headers that are forwarded to this provider, including the headers of
+    /// its SDK. Matching by prefix also covers headers that the provider adds later.
     pub client_headers: &'static [&'static str],
-    /// The prefixes of client headers that are not forwarded. These headers must match the API key, which is the
-    /// gateway's, or they identify the caller.
+    /// The name prefixes of client headers that are never forwarded to this provider. They either identify the caller
+    /// or must match the provider account, and the gateway calls the provider with its own API key.
     pub withheld_headers: &'static [&'static str],
     /// The HTTP status that the provider returns for an unknown API key.
     pub invalid_key_status: u16,
-    /// The percentage at which cached input tokens count toward the provider's rate limits.
+    /// The percentage of cached input tokens that counts toward the provider's rate limits: 100 if they count fully,
+    /// and 0 if they do not count.
     ///
     /// Sources: Anthropic, "Rate limits", "cache-aware ITPM"; OpenAI, "Prompt caching", "Does prompt caching affect
     /// rate limits?".
     pub cached_input_percent: u8,
     /// The wire formats for generation requests and, if supported, for embeddings requests.
     pub wires: (Wire, Option<Wire>),
-    /// The substrings that indicate that a response with a success status may be a failure.
+    /// Substrings that suggest that a response body reports a failure despite its successful HTTP status.
     pub failure_markers: &'static [&'static str],
     /// The HTTP status that the provider's clients interpret as overload.
     pub overloaded_status: u16,
@@ -62,14 +64,17 @@ pub struct Vendor {
     pub ignores_sse_comments: bool,
     /// An additional response header that contains the request ID.
     pub request_id_header: Option<&'static str>,
-    /// The rate limit headers for requests and for tokens, each as the limit, the remaining amount and the reset time.
+    /// The names of the rate limit response headers. The first array is for requests and the second for tokens, each in
+    /// the order limit, remaining, reset time.
     pub rate_limit_headers: [[&'static str; 3]; 2],
-    /// Whether the reset headers contain a timestamp instead of a duration.
+    /// Whether the provider's rate limit reset headers contain a timestamp instead of a duration.
     pub resets_are_timestamps: bool,
-    /// The JSON prefixes of this provider's tagged signatures, as kept by clients of other providers. The first is
-    /// plain text, and the second is the base64 form used for Gemini clients.
+    /// How this provider's reasoning signatures start in a JSON body once the gateway has tagged them with the provider
+    /// name, e.g. `"openai:`. The first entry is the plain form, and the second is the base64 form used for Gemini
+    /// clients.
     pub signature_prefixes: [&'static str; 2],
-    /// Whether the provider's clients treat signatures as bytes.
+    /// Whether the provider's clients decode reasoning signatures as base64 bytes, so that any signature sent to them
+    /// must be valid base64.
     pub signatures_are_bytes: bool,
 }
 
@@ -190,7 +195,8 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
 ];
 
 impl Family {
-    /// Returns the family of a model whose name is unique to one provider.
+    /// Infers the API family from a model name, e.g. Anthropic for `claude-*`. Returns `None` if the name does not
+    /// start with a known provider's prefix.
     pub fn from_model(name: &str) -> Option<Self> {
         let begins = |begin: &str| match begin.strip_suffix('#') {
             Some(begin) => name.strip_prefix(begin).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())),

@@ -27,7 +27,8 @@ impl Default for CleanTexts {
 }
 
 impl CleanTexts {
-    /// Returns the cache key for a text, its member name and the set of rules that `modes` enables.
+    /// Returns the cache key for scanning `text`. The key also covers `member`, the name of the JSON field that
+    /// contains the text, and which rules `modes` enables, because both affect the result.
     pub(crate) fn hash(&self, modes: &[Mode], text: &str, member: &str) -> u64 {
         let mut hasher = self.key.build_hasher();
         modes.iter().for_each(|&mode| hasher.write_u8(u8::from(mode != Mode::Disabled)));

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// The maximum numbers of characters that are shown before a value, of the value itself and after the value.
+/// The maximum number of characters in each part of a masked example, in this order: the text before the matched value,
+/// the value itself, and the text after it.
 const SHOWN_CHARS_MAX: [usize; 3] = [28, 40, 12];
 
 static WORDS: LazyLock<BTreeSet<&str>> =
@@ -43,7 +44,8 @@ fn mask_chars(text: &str) -> String {
     text.chars().map(sign).collect()
 }
 
-/// Masks `text` except for the listed words, which are also recognized inside identifiers such as `orderId`.
+/// Masks every word of `text` that is not listed in `example_words.txt`. Identifiers such as `orderId` are split into
+/// words first.
 fn mask_unknown_words(text: &str) -> String {
     let mut shown = String::new();
     let mut rest = text;

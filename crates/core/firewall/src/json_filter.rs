@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 /// The minimum number of digits in a scanned number. Shorter numbers cannot identify a person.
 const DIGITS_MIN: usize = 7;
-/// The number of bytes that are kept of a member's name.
+/// The approximate number of bytes of a JSON field name that the filter remembers as context for scanning the field's
+/// value. The rest of a longer name is ignored.
 const NAME_MAX: usize = 64;
 
 /// A streaming filter for a JSON document.
@@ -24,9 +25,10 @@ pub struct JsonFilter {
     /// The filter for the current string.
     string_filter: ResponseFilter,
     state: State,
-    /// The original encoding of the part of the current string that has not been forwarded yet.
+    /// The part of the current JSON string that has not been forwarded yet, with its original escapes, so that
+    /// unchanged text can be forwarded byte for byte.
     raw_segments: RawSegments,
-    /// The most recent string, which might be a member name.
+    /// The start of the most recently read JSON string. It becomes the current field name if a `:` follows.
     last_string: String,
     member: String,
 }
@@ -40,8 +42,8 @@ enum State {
     Escape(String),
 }
 
-/// The parts of a string, each with its decoded length and original encoding. The two lengths are equal only for parts
-/// without escapes.
+/// A queue that maps the decoded text of a JSON string back to its original bytes. Each entry is `(decoded length in
+/// bytes, raw JSON text)`, and the two lengths differ only if the entry is an escape sequence.
 #[derive(Debug, Default)]
 struct RawSegments(VecDeque<(usize, String)>);
 
@@ -56,7 +58,8 @@ impl RawSegments {
         }
     }
 
-    /// Removes `bytes` decoded bytes from the front, and returns their original encoding.
+    /// Removes the first `bytes` bytes of decoded text from the queue, and returns that text as it was written in the
+    /// JSON, with its escapes.
     fn take(&mut self, mut bytes: usize) -> String {
         let mut out = String::new();
         while bytes > 0 {

@@ -20,12 +20,14 @@ use std::sync::LazyLock;
 /// The memory limit for building and storing the automaton of one pattern.
 const PATTERN_BYTES_MAX: usize = 8 << 20;
 
-/// The possible starts of a match: its first byte and its first two byte pairs. Pairs use only the lower five bits of
-/// each byte, so they are case-insensitive.
+/// A prefilter that quickly rules out positions where a pattern cannot match. It records the possible values of a
+/// match's first byte and of its first two byte pairs. The pairs use only the lower five bits of each byte, which makes
+/// them case-insensitive.
 #[derive(Clone, Debug)]
 pub(crate) struct MatchStarts {
     pub(crate) first: [bool; 256],
-    /// For each pair, a mask of the possible second bytes, indexed by the first byte.
+    /// The byte pairs that can start a match: `pairs[0]` is for bytes 0 and 1, and `pairs[1]` is for bytes 2 and 3.
+    /// `pairs[i][a & 31]` has bit `b & 31` set if byte `b` can follow byte `a`.
     pub(crate) pairs: [[u32; 32]; 2],
 }
 
@@ -69,11 +71,13 @@ pub(crate) struct Pattern {
     pub(crate) max_match_len: usize,
     /// Whether a match must start at a word boundary, and whether it must end at a word boundary.
     pub(crate) word_boundaries: [bool; 2],
-    /// The character classes that every match contains.
+    /// The character classes, such as digits or `@`, that every match must contain. A text that lacks one of them
+    /// cannot match and need not be scanned.
     pub(crate) required_classes: CharClasses,
 }
 
-/// A bit set of character classes that most texts lack.
+/// A bit set of character classes, such as digits, `@` or `_`. It is used to skip a pattern when the text lacks a class
+/// that the pattern requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CharClasses(u8);
 
@@ -116,10 +120,10 @@ enum Kind {
     Words(Box<WordTree>),
 }
 
-/// The status of matching at one position.
+/// Whether matching a pattern at one position is finished, or whether more input could produce further matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MatchStatus {
-    /// All matches have been reported.
+    /// No further match can start at this position, even if more input arrives.
     Done,
     /// The text ended before all matches could be determined.
     NeedsMoreInput,
@@ -199,7 +203,7 @@ impl Pattern {
         })
     }
 
-    /// Computes the possible starts of a match.
+    /// Builds the prefilter that records which leading bytes a match of this pattern can have.
     pub(crate) fn match_starts(&self) -> MatchStarts {
         match &self.kind {
             Kind::Expression { automaton, start } => {
@@ -298,7 +302,8 @@ fn parse(pattern: &str) -> Result<Hir, String> {
     })
 }
 
-/// Strips `\b` from both ends of a pattern, and returns whether each end had it.
+/// Removes a leading and a trailing `\b` from a pattern. Returns the remaining pattern and `[had a leading one, had a
+/// trailing one]`.
 fn strip_word_boundaries(hir: Hir) -> (Hir, [bool; 2]) {
     let is_bound = |hir: &Hir| matches!(hir.kind(), HirKind::Look(hir::Look::WordAscii | hir::Look::WordUnicode));
     let HirKind::Concat(parts) = hir.kind() else { return (hir, [false; 2]) };
@@ -307,8 +312,8 @@ fn strip_word_boundaries(hir: Hir) -> (Hir, [bool; 2]) {
     (Hir::concat(inner.to_vec()), bounds)
 }
 
-/// Returns the variants of a phrase in typeset text: with a line break at any one space, with no-break spaces and with
-/// double spaces.
+/// Returns `phrase` and the ways in which its spaces may appear in formatted text: any one space as a line break, all
+/// spaces as no-break spaces, or all spaces doubled.
 fn whitespace_variants(phrase: &str) -> Vec<String> {
     let mut all = vec![phrase.to_owned()];
     if phrase.contains(' ') {
@@ -320,7 +325,8 @@ fn whitespace_variants(phrase: &str) -> Vec<String> {
     all
 }
 
-/// Returns the common capitalizations of a word. The automaton ignores case only for ASCII letters.
+/// Returns the spellings of `word` that are needed to match it case-insensitively. The matcher ignores case only for
+/// ASCII letters, so a non-ASCII word also gets its lowercase, uppercase and capitalized forms.
 pub(crate) fn case_variants(word: &str) -> Vec<String> {
     if word.is_ascii() {
         return vec![word.to_owned()];

@@ -10,15 +10,17 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
-/// The number of hexadecimal digits in a placeholder. `COLLISION_DIGITS` is used after a collision.
+/// The number of hexadecimal hash digits in a placeholder such as `<EMAIL_7f3a9c>`. If two values would get the same
+/// placeholder, the second uses `COLLISION_DIGITS` digits.
 const DIGITS: usize = 6;
 const COLLISION_DIGITS: usize = 12;
-/// The maximum length of a placeholder, in bytes. A rule name has at most 40 characters, and a placeholder that a
-/// client typed has a few extra characters.
+/// An upper bound on the length of a placeholder in bytes. It allows for a rule name of up to 40 characters, the hash,
+/// and the few characters added to escape a placeholder that the client typed itself.
 const PLACEHOLDER_BYTES_MAX: usize = 128;
-/// The maximum number of URLs that are recorded for one request.
+/// The maximum number of URLs containing a placeholder that are remembered for one request.
 const URLS_MAX: usize = 4_096;
-/// The maximum number of bytes of one request that are searched for known values. Each byte counts once per value.
+/// The limit on the work spent searching one request for values that were already redacted. The work is measured as the
+/// number of bytes searched times the number of values.
 const SEARCH_BYTES_MAX: usize = 256 << 20;
 
 /// The placeholders of one request and their original values.
@@ -27,12 +29,14 @@ pub struct Placeholders {
     secret: [u8; 32],
     by_value: BTreeMap<(String, String), String>,
     values: BTreeMap<String, OriginalValue>,
-    /// The URLs with redacted values that the client sent, each truncated after a placeholder.
+    /// The request's URLs that contain a placeholder, each cut off after the placeholder, or after the host if the
+    /// placeholder is part of it. Values may be restored in response URLs that start the same way.
     urls: BTreeSet<String>,
     /// The placeholders, keyed by the uppercase form of the name between their brackets.
     names: BTreeMap<String, String>,
     pub(crate) numbers: RequestNumbers,
-    /// Whether the client is a coding agent, which builds new URLs for the hosts that it knows.
+    /// Whether the client is a coding agent. Such clients are treated specially, because they edit redacted lines of
+    /// files and build new URLs for hosts that they already know.
     pub(crate) is_coding_agent: bool,
     searched_bytes: usize,
 }
@@ -53,7 +57,8 @@ impl std::fmt::Debug for Placeholders {
 }
 
 impl Placeholders {
-    /// Creates an empty set of placeholders for a request. `secret` belongs to the request's team.
+    /// Creates an empty set of placeholders for a request. `secret` is the team's hash key, which makes a value get the
+    /// same placeholder in all of that team's requests.
     pub fn new(secret: [u8; 32]) -> Self {
         Self { secret, ..Self::default() }
     }
@@ -81,7 +86,8 @@ impl Placeholders {
         &self.by_value[&name]
     }
 
-    /// Splits a match into the ranges that each get a placeholder.
+    /// Returns the parts of the match at `at` that each get their own placeholder. Normally this is just the whole
+    /// match.
     ///
     /// For a coding agent, each line gets a separate placeholder that excludes the line number and indentation. The
     /// agent can rewrite the lines with different numbers and indentation, or with patch markers.
@@ -105,7 +111,8 @@ impl Placeholders {
         parts
     }
 
-    /// Adds edits that redact already known values in the tool arguments of a coding agent's request.
+    /// Adds an edit to `edits` for each occurrence in `text` of a value that was already redacted elsewhere in the
+    /// request. `text` is from a tool call's arguments, and only coding agents' requests are searched.
     ///
     /// These values were restored in the arguments, possibly without the context that a rule needs to detect them. An
     /// example is two lines of a key in a patch. `edits` is sorted by position before and after the call.
@@ -133,8 +140,8 @@ impl Placeholders {
         edits.dedup_by(|(next, _), (last, _)| next.start < last.end);
     }
 
-    /// Computes the placeholder for a value without recording it. This is used for values that did not come from the
-    /// client and are never restored.
+    /// Computes the placeholder for the value `text`, with `digits` hexadecimal hash digits, without recording it. Used
+    /// directly for values in a response that the client did not send, which are never restored.
     pub fn compute(&self, rule: &str, text: &str, digits: usize) -> String {
         let hash = Sha256::new().chain_update(self.secret).chain_update(rule).chain_update([0]).chain_update(text);
         let hash = hash.finalize();
@@ -186,8 +193,8 @@ impl Placeholders {
         self.urls.contains(prefix)
     }
 
-    /// Returns the ranges in the client's text that equal one of this request's placeholders, whether by accident or on
-    /// purpose.
+    /// Returns the byte ranges where the client's `text` already contains one of this request's placeholders literally,
+    /// by accident or on purpose. These must be escaped so that they are not later replaced with a redacted value.
     pub fn find_literals(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for (at, _) in text.match_indices('<') {
@@ -197,8 +204,8 @@ impl Placeholders {
         found
     }
 
-    /// Returns a substitute for text that [`Placeholders::find_literals`] found. The model sees the substitute, and the response
-    /// restores the text as the client typed it.
+    /// Escapes a placeholder that the client typed literally (see [`Placeholders::find_literals`]) by inserting `_`
+    /// before its `>`. The model sees the escaped form, which is changed back to the client's text in the response.
     pub fn escape_literal(&mut self, text: &str) -> String {
         let placeholder = format!("{}_>", text.trim_end_matches('>'));
         self.insert(&placeholder, OriginalValue { text: text.to_owned(), class: None });
@@ -215,14 +222,16 @@ impl Placeholders {
         self.values.get(placeholder)
     }
 
-    /// Returns the placeholder with this name, if any, and whether the name is a prefix of another placeholder's name.
+    /// Looks up a placeholder by its uppercase name without brackets. Returns the placeholder, if there is one, and
+    /// whether a longer placeholder name starts with `name`.
     pub(crate) fn find_by_name(&self, name: &str) -> (Option<&str>, bool) {
         let next = self.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next();
         (self.names.get(name).map(String::as_str), next.is_some_and(|(next, _)| next.starts_with(name)))
     }
 }
 
-/// Returns the offset after the next `>` from `at`, if the `>` is within the maximum length of a placeholder.
+/// Returns the offset just past the `>` that would close a placeholder starting at `at`, or `None` if there is no `>`
+/// within [`PLACEHOLDER_BYTES_MAX`] bytes.
 fn placeholder_end(text: &str, at: usize) -> Option<usize> {
     let within = &text[at..text.floor_char_boundary(at + PLACEHOLDER_BYTES_MAX)];
     within.find('>').map(|length| at + length + 1)

@@ -11,7 +11,8 @@ pub(crate) enum PlaceholderMatch<'a> {
     NoMatch,
     /// More input is needed to decide.
     NeedsMoreInput,
-    /// The text starts with this placeholder, with this length in bytes and this escaping.
+    /// The text starts with a placeholder. The fields are the placeholder in its canonical form, the number of bytes
+    /// that it occupies in the text, and how the text escapes it.
     Found(&'a str, usize, EscapeStyle),
 }
 
@@ -23,7 +24,8 @@ pub(crate) enum EscapeStyle {
     Percent,
 }
 
-/// The opening and closing delimiters that can surround a placeholder's name.
+/// The ways in which a model may write the brackets around a placeholder's name. Each entry has the opening delimiter,
+/// the closing delimiter, and the escaping to apply to the restored value.
 const BRACKETS: [(&str, &str, EscapeStyle); 9] = [
     ("<", ">", EscapeStyle::None),
     ("&lt;", "&gt;", EscapeStyle::Html),
@@ -36,7 +38,8 @@ const BRACKETS: [(&str, &str, EscapeStyle); 9] = [
     ("", "", EscapeStyle::None),
 ];
 
-/// Returns whether a placeholder can start with `byte`.
+/// Returns whether a placeholder, possibly escaped or without brackets, can start with `byte`. A placeholder without
+/// brackets cannot start in the middle of a word, which `is_in_word` indicates.
 pub(crate) fn can_start(byte: u8, is_in_word: bool) -> bool {
     matches!(byte, b'<' | b'&' | b'%' | b'\\') || !is_in_word && byte.is_ascii_alphanumeric()
 }

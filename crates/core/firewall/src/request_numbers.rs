@@ -12,7 +12,8 @@ const SEPARATOR_BYTES_MAX: usize = 3;
 /// The maximum number of digits that are tracked for one request.
 const DIGITS_MAX: usize = 256 << 10;
 
-/// The long numbers in a request, each stored as its digits followed by a space.
+/// The long numbers that occur in a request, stored as space-separated runs of digits. A number in the response that is
+/// found here came from the client, so it is not redacted.
 #[derive(Clone, Default)]
 pub(crate) struct RequestNumbers(String);
 

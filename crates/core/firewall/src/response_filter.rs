@@ -12,7 +12,8 @@ use crate::text_stream::{ScanEvent, TextStream};
 use crate::url_tracker::{UrlTracker, ends_host};
 use std::sync::Arc;
 
-/// The destination of a text, which determines the values that can be restored in it.
+/// Where a text in a response is going. The destination determines which placeholders in the text may be replaced by
+/// their original, redacted values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextDestination {
     /// The text is shown to users.
@@ -22,7 +23,8 @@ pub enum TextDestination {
         /// Whether the tool may receive secrets, card numbers and national IDs.
         is_trusted: bool,
     },
-    /// The text is signed and will be sent back to the model. It must not change, so no values are restored.
+    /// The text is signed by the provider, like model reasoning, and will be sent back to the model. Any change would
+    /// invalidate the signature, so its placeholders are not replaced by the original values.
     Signed,
 }
 
@@ -44,14 +46,16 @@ pub enum FilterEvent<'a> {
     Blocked(u16),
 }
 
-/// A streaming filter for one text of a response.
+/// Applies the guardrail rules to one streamed text of a response, such as a message or a tool argument, and replaces
+/// the placeholders in it with their original values.
 #[derive(Debug)]
 pub struct ResponseFilter {
     scanner: Arc<Scanner>,
     modes: Modes,
-    /// The stream for the rules that redact or block, or `None` if there are no such rules.
+    /// The streaming scanner for the rules that redact or block, or `None` if there are no such rules.
     enforcing: Option<TextStream>,
-    /// The stream for the rules that only monitor. This stream never delays the output.
+    /// The streaming scanner for the rules that only count matches, or `None` if there are no such rules. It never
+    /// delays the output.
     monitoring: Option<TextStream>,
     restorer: Restorer,
 }
@@ -102,7 +106,8 @@ impl ResponseFilter {
         (returning.url, returning.is_in_word) = (UrlTracker::default(), false);
     }
 
-    /// Returns the number of bytes that are held back.
+    /// Returns the number of bytes that the filter has received but not emitted yet, because they may be part of a
+    /// match, a placeholder or a URL's host.
     pub fn buffered_bytes(&self) -> usize {
         let host = self.restorer.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
         self.enforcing.as_ref().map_or(0, TextStream::buffered_bytes) + self.restorer.pending.len() + host
@@ -167,14 +172,15 @@ struct Restorer {
     /// Buffered text that might be the start of a placeholder.
     pending: String,
     url: UrlTracker,
-    /// A pending placeholder in the host of a URL, and the text after it. The value is restored if the client sent the
-    /// same host.
+    /// A placeholder found in the host of a URL, and the part of the host read after it. Both are held back until the
+    /// host is complete, to check whether the client sent the same host before restoring the value.
     host: Option<(PlaceholderSpelling, String)>,
     /// Whether the last forwarded character is a letter or digit.
     is_in_word: bool,
 }
 
-/// A placeholder together with the spelling that the model used for it.
+/// A placeholder found in a response, in its canonical form and as the model wrote it, which may be escaped or lack the
+/// brackets.
 #[derive(Debug)]
 struct PlaceholderSpelling {
     placeholder: String,
@@ -182,18 +188,20 @@ struct PlaceholderSpelling {
     escapes: EscapeStyle,
 }
 
-/// The known state of a URL's host when a placeholder in the host is resolved.
+/// Whether the host of a URL is known to be complete when the filter decides whether to restore a placeholder inside
+/// that host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HostState {
     /// The host is complete.
     Complete,
-    /// The host is complete unless another placeholder follows.
+    /// The host seems to end here but could continue, because the next character may start another placeholder or the
+    /// host has exceeded the buffer limit.
     MayEnd,
-    /// The host continues with a rule's match.
+    /// The host is incomplete, because it is directly followed by text that a guardrail rule matched.
     Continues,
 }
 
-/// The maximum number of bytes that are buffered while waiting for the end of a host.
+/// The maximum number of bytes that are buffered after a placeholder in a URL's host while waiting for the host to end.
 const HOST_MAX: usize = 256;
 
 impl Restorer {

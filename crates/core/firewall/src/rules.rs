@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// The default maximum length of a pattern's match, in bytes.
+/// The default for the maximum length in bytes of a match of a custom regular expression rule.
 pub const DEFAULT_MATCH_BYTES: usize = 256;
-/// The highest maximum match length that a pattern can specify, in bytes.
+/// The upper bound in bytes on the maximum match length that a custom regular expression rule can be configured with.
 pub const MATCH_BYTES_MAX: usize = 4_096;
 /// The maximum number of rules in a cluster.
 pub const RULES_MAX: usize = 500;
 /// The maximum total number of words in all word lists.
 pub const WORDS_MAX: usize = 200_000;
 
-/// The default limit on the new characters that the name detection model reads per request. The limit exceeds the size
-/// of a coding agent's first request.
+/// The default limit on the number of previously unscanned characters that the name detection model processes per
+/// request. It is large enough for a coding agent's first request.
 pub const NEW_CHARACTERS_MAX: u64 = 150_000;
 /// The entity types that `tokligence-names` detects.
 pub const ENTITY_TYPES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
@@ -26,15 +26,16 @@ pub const ENTITY_TYPES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DAT
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleSet {
-    /// The rules by name. A built-in rule is listed only after one of its settings has been set.
+    /// The guardrail rules by name. A built-in rule appears here only once an operator has configured it.
     pub rules: BTreeMap<String, Rule>,
-    /// The policy for requests that contain unscannable content and are covered by a rule in `enforce` mode. The policy
-    /// must be chosen with the first such rule.
+    /// What to do with a request that contains unscannable content, such as an image or a PDF, if a rule in `enforce`
+    /// mode applies to it. Must be set before any rule can use that mode.
     pub unreadable: Option<UnreadablePolicy>,
-    /// The tools in whose arguments secrets, card numbers and national IDs are restored.
+    /// The names of the tools that may receive redacted secrets, card numbers and national IDs. Placeholders for such
+    /// values are replaced by the originals only in calls to these tools.
     pub trusted_tools: BTreeSet<String>,
-    /// The scopes whose requests come from coding agents. Nothing that a model writes for these requests is redacted,
-    /// and all their tools are trusted.
+    /// The scopes, such as teams or API keys, whose requests are treated as coming from coding agents. For these
+    /// requests, model output is never redacted and every tool is treated as if it were in `trusted_tools`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub coding_agents: BTreeSet<RuleScope>,
 }
@@ -45,14 +46,16 @@ pub struct RuleSet {
 pub struct Rule {
     /// The detector that the rule uses.
     pub finds: Detector,
-    /// The modes by scope. The key's mode takes precedence, then the team's, the model's and the cluster's.
+    /// The rule's mode for each scope. The narrowest scope that covers a request wins, in this order: API key, team,
+    /// model, cluster.
     pub modes: BTreeMap<RuleScope, Mode>,
     /// The context words, one of which must appear shortly before a match.
     pub near: Vec<String>,
     /// Case-insensitive exceptions that never count as a match. An entry with a leading `*` matches a suffix, and an
     /// entry with a trailing `*` matches a prefix.
     pub allow: Vec<String>,
-    /// Additional exceptions by scope. Only the narrowest scope that covers a request applies, together with `allow`.
+    /// Additional exceptions for specific scopes, in the same format as `allow`. A request uses `allow` plus the list
+    /// of the narrowest scope that covers it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub allow_for: BTreeMap<RuleScope, Vec<String>>,
     /// The traffic that the rule scans.
@@ -127,7 +130,8 @@ impl Detector {
         self.service().is_some() && !matches!(self, Self::Presidio(_) | Self::Names(_))
     }
 
-    /// Validates the settings of the external service, and returns a message if they are invalid.
+    /// Validates the settings of this detector's external guardrail service. Returns an error message if they are
+    /// invalid, and `None` if they are valid or there is no service.
     fn validation_error(&self) -> Option<String> {
         let service = self.service()?;
         let is_source = |key: &str| key.is_empty() || key.starts_with("env:") || key.starts_with("file:");
@@ -168,7 +172,7 @@ pub struct Service {
     /// The source of the API key on each node, as `env:NAME` or `file:PATH`. An empty string means that there is no
     /// key.
     pub key: String,
-    /// The timeout for one request.
+    /// The timeout in milliseconds for one call to the guardrail service.
     pub deadline_ms: u64,
     /// Whether the caller's identity is sent to the service.
     pub send_identity: bool,
@@ -178,8 +182,8 @@ pub struct Service {
     pub entities: Vec<String>,
     /// The minimum score of a match, in percent. Matches with a lower score are ignored.
     pub score_percent_min: u8,
-    /// The maximum number of previously unseen characters that the name detection model reads per request. Defaults to
-    /// [`NEW_CHARACTERS_MAX`].
+    /// The maximum number of previously unscanned characters that the name detection model processes per request.
+    /// Defaults to [`NEW_CHARACTERS_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_characters_max: Option<u64>,
     /// The policy for a request that exceeds `new_characters_max`. By default, the request is rejected.
@@ -279,19 +283,20 @@ pub enum ScanTarget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UnreadablePolicy {
-    /// The content is forwarded and counted.
+    /// The unscannable content is forwarded as it is, and the occurrence is counted.
     Pass,
     /// The request is rejected.
     Refuse,
 }
 
-/// The scope of a mode, ordered from widest to narrowest. The text forms are `cluster`, `team:ID`, `key:ID` and
-/// `model:NAME`.
+/// The set of requests that a guardrail setting applies to. The variants are ordered from widest to narrowest, and are
+/// written as `cluster`, `model:NAME`, `team:ID` and `key:ID`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RuleScope {
     /// All requests.
     Cluster,
-    /// Requests for a model, by any of its [`ModelNames`].
+    /// Requests for the model with this name. The name can be the requested name, the name after alias resolution, or
+    /// the configured name (see [`ModelNames`]).
     Model(String),
     /// Requests with any of a team's API keys.
     Team([u8; 16]),
@@ -354,25 +359,27 @@ impl<'de> Deserialize<'de> for RuleScope {
     }
 }
 
-/// The names of one model: the requested name, the name after aliases, and the configured name or pattern that serves
-/// it.
+/// The three names under which a guardrail scope can refer to a model: the name that the client requested, the name
+/// after alias resolution, and the configured model name or pattern that matched.
 pub type ModelNames<'a> = [&'a str; 3];
 
-/// The caller and the models of a request.
+/// The attributes of a request that determine which guardrail scopes cover it: its API key, its team and its models.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RuleSubject<'a> {
     /// The ID of the request's API key.
     pub key: [u8; 16],
     /// The ID of the key's team.
     pub team: Option<[u8; 16]>,
-    /// The model that receives the request. Only this model's exceptions apply.
+    /// The model that the request is sent to. Model-scoped exceptions (`allow_for`) are looked up for this model only,
+    /// and not for `other_models`.
     pub model: ModelNames<'a>,
-    /// Other models whose modes also apply, such as the requested model when a fallback serves the request.
+    /// Further models whose guardrail modes also apply to the request, such as the originally requested model when a
+    /// fallback serves it.
     pub other_models: &'a [ModelNames<'a>],
 }
 
 impl RuleSubject<'_> {
-    /// Returns the request once for each of its models.
+    /// Yields this subject, followed by a copy for each of `other_models` with `model` set to that model.
     fn per_model(self) -> impl Iterator<Item = Self> {
         std::iter::once(self).chain(self.other_models.iter().map(move |&model| Self { model, ..self }))
     }
@@ -398,7 +405,8 @@ impl Rule {
         }
     }
 
-    /// Returns the scope whose exceptions apply to a request in addition to the global exceptions.
+    /// Returns the narrowest scope in `allow_for` that covers the request, if any. That scope's exceptions apply in
+    /// addition to `allow`.
     pub(crate) fn exception_scope(&self, subject: RuleSubject<'_>) -> Option<&RuleScope> {
         self.allow_for.keys().rfind(|scope| scope.covers(subject))
     }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The number of bytes before a match that are searched for context words.
 pub const CONTEXT_BYTES: usize = 64;
 
-/// The number of rules in a group, which has one bit of a `u64` for each rule.
+/// The number of rules that share one prefilter. The prefilter's masks are `u64` values with one bit per rule.
 const GROUP_SIZE: usize = 64;
 
 /// A compiled rule set that can scan text.
@@ -32,15 +32,16 @@ pub struct Scanner {
 /// per rule.
 #[derive(Debug)]
 struct Prefilter {
-    /// The candidate rules, indexed by the first byte.
+    /// For each byte value, a bit mask of the rules whose matches can start with that byte.
     first: [u64; 256],
-    /// The candidate rules, indexed by the first two bytes and by the next two bytes. See [`MatchStarts`].
+    /// Bit masks of the rules that can match, looked up by byte pair with `pair_index`. `pairs[0]` is for the first two
+    /// bytes at a position, and `pairs[1]` is for the next two. See [`MatchStarts`].
     pairs: [Box<[u64]>; 2],
-    /// The rules whose matches can start in the middle of a word.
+    /// A bit mask of the rules whose matches can start in the middle of a word.
     anywhere: u64,
 }
 
-/// Returns the index of a byte pair in a pair table.
+/// Returns the index of a byte pair in a `Prefilter::pairs` table, formed from the lower five bits of each byte.
 fn pair_index(first: u8, second: u8) -> usize {
     usize::from(first & 31) << 5 | usize::from(second & 31)
 }
@@ -88,8 +89,8 @@ struct CompiledRule {
     /// The context words, one of which must precede a match, or `None` if the rule needs no context.
     context_words: Option<AhoCorasick>,
     allow: Vec<AllowPattern>,
-    /// The scope whose exceptions this copy of the rule includes. The copy with `None` handles requests without scoped
-    /// exceptions.
+    /// The scope whose `allow_for` exceptions are included in this compiled rule. A rule is compiled once for each such
+    /// scope, and once with `None` for requests that none of those scopes covers.
     exception_scope: Option<RuleScope>,
 }
 
@@ -126,9 +127,11 @@ pub struct RuleMatch {
 pub struct Progress {
     /// The earliest offset at which the next match can start.
     pub offset: usize,
-    /// The end offset of each rule's last match. The rule's next match cannot start before this offset.
+    /// The index of each rule that has matched, with the end offset of its last match. That rule's next match cannot
+    /// start before this offset.
     match_ends: Vec<(u16, usize)>,
-    /// The tracker for table headers, which is used only if the complete text is available.
+    /// Finds the column header for a position in tabular text, so that the header can serve as a rule's context word.
+    /// Set only when a complete text is scanned.
     table: Option<HeaderTracker>,
 }
 
@@ -185,7 +188,7 @@ impl Scanner {
         self.rules[usize::from(rule)].rule.finds.service().is_some()
     }
 
-    /// Returns whether `text` matches one of a rule's exceptions.
+    /// Returns whether `text` is on the allow list of the rule with index `rule`, so that it does not count as a match.
     pub fn allows(&self, rule: u16, text: &str) -> bool {
         self.rules[usize::from(rule)].is_allowed(text)
     }
@@ -207,7 +210,8 @@ impl Scanner {
         acting.filter_map(|(rule, _)| rule.pattern.as_ref()).map(|pattern| pattern.max_match_len).max().unwrap_or(0)
     }
 
-    /// Finds all matches in a complete text.
+    /// Finds all matches of the enabled rules in a complete text. `member` is the name of the JSON field that contains
+    /// the text, which can serve as a rule's context word.
     pub fn find(&self, modes: &Modes, text: &str, member: &str) -> Vec<RuleMatch> {
         let mut found = Vec::new();
         let hash = (text.len() >= BYTES_MIN).then(|| self.clean_cache.hash(modes, text, member));
@@ -222,8 +226,8 @@ impl Scanner {
         found
     }
 
-    /// Returns all of `text` as a match of the `end_user` rule if `member` contains an end-user identifier. This check
-    /// is not meant for tool arguments with the same name.
+    /// Returns a match of the `end_user` rule that covers all of `text`, if `member` names an end-user ID field such as
+    /// `user`. Do not call this for tool arguments, which may have unrelated fields with these names.
     pub fn match_end_user(&self, modes: &Modes, text: &str, member: &str) -> Option<RuleMatch> {
         if text.is_empty() || !END_USER_FIELDS.contains(&member) {
             return None;
@@ -297,7 +301,8 @@ impl Scanner {
         progress.offset = at;
     }
 
-    /// Returns a bit mask for each group, with the enabled rules that can match a text containing `classes`.
+    /// Returns the rules worth running on a text that contains the character classes `classes`, as one bit mask per
+    /// group of 64 rules. A rule is included if it is enabled and the text has every class that its pattern requires.
     fn active_masks(&self, modes: &Modes, classes: CharClasses) -> Vec<u64> {
         let is_active = |(mode, compiled): (&Mode, &CompiledRule)| {
             *mode != Mode::Disabled
@@ -432,8 +437,8 @@ fn is_upper(letter: Option<char>) -> bool {
     letter.is_some_and(char::is_uppercase)
 }
 
-/// Returns whether `word` starts at a word boundary, including inside an identifier such as `homePhone`. A single
-/// lowercase letter before the word indicates a product name instead.
+/// Returns whether `word`, which follows `before`, starts at a word boundary. A camel case boundary counts, as in
+/// `homePhone`, except after a single lowercase letter, as in the product name `iPhone`.
 fn starts_word(before: &str, word: &str) -> bool {
     let mut before = before.chars().rev();
     let last = before.next();
@@ -447,8 +452,8 @@ fn ends_word(word: &str, after: &str) -> bool {
     !is_letter(next) || is_upper(next) && (!is_upper(word.chars().next_back()) || !is_upper(after.next()))
 }
 
-/// Returns whether the word between `before` and `after` is part of a placeholder's name, which is not context for the
-/// next number.
+/// Returns whether the word between `before` and `after` is part of a placeholder, like `PHONE` in `<PHONE_7f3a9c>`.
+/// Such a word must not count as a context word for a number that follows.
 fn is_placeholder(before: &str, after: &str) -> bool {
     const HEX_LENGTHS: [usize; 2] = [6, 12];
     let Some((name, _)) = after.split_once('>') else { return false };
@@ -471,7 +476,8 @@ impl AllowPattern {
     }
 }
 
-/// Returns whether `letter` is a letter or digit that extends a word. Characters of scripts without spaces never do.
+/// Returns whether `letter` is a letter or digit for the purpose of finding word boundaries. Returns `false` for
+/// scripts that are written without spaces, such as Chinese and Thai.
 fn is_word_char(letter: char) -> bool {
     let is_spaceless = matches!(letter, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{2e80}'..='\u{d7ff}' | '\u{20000}'..='\u{3ffff}');
     letter.is_alphanumeric() && !is_spaceless

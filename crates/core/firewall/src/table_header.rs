@@ -9,7 +9,8 @@ use std::ops::Range;
 const CELL_MAX: usize = 128;
 const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 
-/// A tracker for the table at the current position of a text. Each line is read only once.
+/// Finds the column header for positions in a text that contains tables, such as CSV or Markdown tables. It moves
+/// forward through the text and reads each line only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HeaderTracker {
     /// The start offset of the current line. `line_end` is the line's end offset, once it has been computed.
@@ -54,7 +55,8 @@ impl HeaderTracker {
         &text[cell.start..text.floor_char_boundary(cell.end.min(cell.start + CELL_MAX))]
     }
 
-    /// Processes a completed line, which continues, starts or ends a table.
+    /// Updates the table state with the complete line at `at`. If the line is not a row of the current table, it ends
+    /// that table, and becomes the header of a new table if it contains a separator.
     fn process_line(&mut self, text: &str, at: Range<usize>) {
         let line = &text[at.clone()];
         if !self.header_cells.is_empty() && line.contains(self.separator) {

@@ -13,7 +13,8 @@ pub enum ScanEvent<'a> {
     Text(&'a str),
     /// Matched text, with the index of the rule that acts on it.
     Match(u16, &'a str),
-    /// A notification that this rule matched. The text follows in a `Match`, possibly merged with overlapping matches.
+    /// Reports that the rule with this index matched. The matched text is emitted later in a `Match` event, possibly
+    /// merged with overlapping matches.
     Found(u16),
 }
 
@@ -22,9 +23,10 @@ pub enum ScanEvent<'a> {
 pub struct TextStream {
     scanner: Arc<Scanner>,
     modes: Modes,
-    /// All held-back text, preceded by some already emitted text that is kept to search for context words.
+    /// The buffered text: a tail of already emitted text, which is kept so that context words can be found in it,
+    /// followed by the text that has not been emitted yet.
     text: String,
-    /// The offset in `text` at which the held-back text starts.
+    /// The offset in `text` of the first byte that has not been emitted yet.
     pending_start: usize,
     progress: Progress,
     matches: Vec<RuleMatch>,
@@ -43,12 +45,13 @@ impl TextStream {
         }
     }
 
-    /// Returns the number of bytes that are held back.
+    /// Returns the number of bytes that have been received but not emitted yet, because they could still be part of a
+    /// match.
     pub fn buffered_bytes(&self) -> usize {
         self.text.len() - self.pending_start
     }
 
-    /// Processes the next chunk, and emits the text that is now decided.
+    /// Scans the next chunk, and emits all text whose matches can no longer be changed by later chunks.
     pub fn push(&mut self, piece: &str, member: &str, out: &mut dyn FnMut(ScanEvent<'_>)) {
         self.text.push_str(piece);
         self.advance(member, false, out);
@@ -99,8 +102,8 @@ impl TextStream {
     }
 }
 
-/// Merges overlapping matches. Each merged range gets the rule with the strictest mode, and ties go to the longest
-/// match.
+/// Merges overlapping matches, and returns each merged byte range with a rule index. The rule is the one with the
+/// strictest mode among the merged matches, and ties go to the longest match.
 pub fn merge_overlaps(found: &[RuleMatch], modes: &Modes) -> Vec<(Range<usize>, u16)> {
     let strength = |found: &RuleMatch| (modes[usize::from(found.rule)], found.range.len());
     let mut all: Vec<(Range<usize>, u16)> = Vec::new();

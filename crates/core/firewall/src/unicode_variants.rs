@@ -15,10 +15,10 @@ const DASHES: [char; 7] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2
 /// The code point offset from an ASCII digit to its full-width form.
 const FULL_WIDTH_OFFSET: u32 = 0xfee0;
 
-/// The maximum number of bytes in a variant of a one-byte ASCII character.
+/// The maximum UTF-8 length in bytes of a Unicode variant of an ASCII digit, space or dash, such as a full-width digit.
 pub(crate) const VARIANT_BYTES_MAX: usize = 3;
 
-/// Maps a variant to its ASCII character, and returns other characters unchanged.
+/// Maps a Unicode variant of a digit, space or dash to its ASCII equivalent, and returns other characters unchanged.
 fn normalize_char(sign: char) -> char {
     match sign {
         _ if SPACES.contains(&sign) => ' ',

@@ -3,7 +3,8 @@
 /// A state machine that detects URLs in a streamed text.
 #[derive(Debug, Default)]
 pub(crate) struct UrlTracker {
-    /// The relevant suffix of the current word.
+    /// The end of the word being read, at most about `WORD_MAX` bytes long. It is checked for the start of a URL, such
+    /// as `https://`.
     word: String,
     /// The closing quote or bracket that would end a URL starting here. If this is `None`, whitespace ends the URL.
     terminator: Option<char>,
@@ -73,7 +74,8 @@ impl UrlTracker {
         Some(&self.text)
     }
 
-    /// Returns whether the position is in the host of a URL, where the next text determines which server is contacted.
+    /// Returns whether the current position is inside the host part of a URL. Text that follows could still change
+    /// which server the URL points to.
     pub(crate) fn is_in_host(&self) -> bool {
         let host = self.text.split_once("//").map_or(&*self.text, |(_, host)| host);
         self.is_inside && !host.contains(ends_host)

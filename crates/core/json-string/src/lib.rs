@@ -36,8 +36,8 @@ pub fn find_end(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// Returns an upper bound on the number of values in a JSON text, without finding its strings. Every value but the
-/// first follows a comma or an opening bracket.
+/// Returns a quick upper bound on the number of values in a JSON text. Every value but the first follows a comma or an
+/// opening bracket, so this counts those characters, including the ones inside strings.
 pub fn max_value_count(bytes: &[u8]) -> usize {
     let marks = bytes.chunks(BYTES).map(|block| Block::load(block).eq_mask([b',', b'[', b'{']).count_ones() as usize);
     marks.sum::<usize>() + 1

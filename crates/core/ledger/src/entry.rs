@@ -38,27 +38,30 @@ pub struct LogPos {
 /// An entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The term in which the proposer was the leader. An entry that is appended in another term is void.
+    /// The Raft term in which the proposing node was the leader. If the entry ends up being appended in a different
+    /// term, its operations are ignored.
     pub proposer_term: u64,
-    /// The ledger time of the entry.
+    /// The entry's timestamp in ledger time, the cluster's shared clock, which never goes backward.
     pub stamp: Stamp,
     /// The operations to apply, in order.
     pub ops: Vec<Op>,
 }
 
-/// An operation on the ledger.
+/// A command for the ledger, the replicated state machine that tracks limits and usage.
 ///
 /// The human-readable format is an object whose `op` field contains the operation's name in snake case.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Op {
-    /// Sets a pool's limits. Creates the pool if no pool has this name.
+    /// Sets the token, request and concurrency limits of a pool (the capacity of one model). Creates the pool if no
+    /// pool has this name.
     SetPool {
         /// The name of the pool.
         name: Arc<str>,
         /// The new limits of the pool.
         limits: PoolLimits,
-        /// The maximum request duration in microseconds. The permits of a lost node are released after this time.
+        /// The maximum duration of a request, in microseconds. If a node is lost, its concurrency permits are released
+        /// after this time, when its requests must have ended.
         request_us_max: u64,
     },
     /// Sets a pool's limits like `SetPool`, unless the limits have been set again since the caller read them.
@@ -69,7 +72,8 @@ pub enum Op {
         version: u64,
         /// The new limits of the pool.
         limits: PoolLimits,
-        /// The maximum request duration in microseconds, as in `SetPool`.
+        /// The maximum duration of a request, in microseconds. If a node is lost, its concurrency permits are released
+        /// after this time.
         request_us_max: u64,
     },
     /// Removes a pool.
@@ -77,13 +81,15 @@ pub enum Op {
         /// The name of the pool.
         name: Arc<str>,
     },
-    /// Registers a newly started process as the node's current incarnation.
+    /// Registers a newly started gateway process for a node and assigns it a new incarnation, which identifies this run
+    /// of the process.
     NodeUp {
         /// The node that started.
         node: NodeId,
         /// The machine's boot ID, which distinguishes a process restart from a machine reboot.
         boot_id: Arc<str>,
-        /// The node's start count, which prevents a delayed or duplicate message from creating another incarnation.
+        /// The number of times that the node's process has started. It lets the ledger recognize a delayed or duplicate
+        /// `NodeUp`, which must not register the process again.
         life: u64,
     },
     /// Applies a node's usage report and renews its lease.
@@ -98,15 +104,17 @@ pub enum Op {
         /// The lease to end.
         who: LeaseId,
     },
-    /// Releases the permits of lost incarnations whose deadline has passed.
+    /// Releases the concurrency permits still held by lost node processes, once enough time has passed that their
+    /// requests must have ended.
     FreeLost,
-    /// Leases a slice of a pool to a node, so that the node can admit requests locally.
+    /// Gives a node part of a pool's capacity in advance (a slice), so that the node can admit requests without
+    /// contacting the leader.
     Grant {
-        /// The lease that receives the slice.
+        /// The lease of the node that receives the capacity.
         who: LeaseId,
-        /// The pool that provides the slice.
+        /// The pool whose capacity is granted.
         pool: PoolId,
-        /// The size of the slice.
+        /// The tokens, requests and concurrency permits that are granted.
         amounts: Amounts,
     },
     /// Atomically reserves capacity for one request across all of its limits.
@@ -119,10 +127,11 @@ pub enum Op {
         pool: PoolId,
         /// The request's maximum usage. The cost counts toward budgets.
         spend: Spend,
-        /// The caller's limits.
+        /// The limits of the API key, user and team that sent the request.
         tenants: Tenants,
     },
-    /// Reserves capacity like `Reserve`, and places the request on a replica of the pool. Requires cluster level 6.
+    /// Reserves capacity for one request like `Reserve`, and also assigns the request to one of the pool's inference
+    /// replicas. Requires cluster feature level 6.
     Place {
         /// The lease of the node that serves the request.
         who: LeaseId,
@@ -130,16 +139,16 @@ pub enum Op {
         seq: u64,
         /// The pool to reserve capacity from.
         pool: PoolId,
-        /// The request's maximum usage, as in `Reserve`.
+        /// The maximum tokens and cost that the request can use.
         spend: Spend,
-        /// The caller's limits.
+        /// The limits of the API key, user and team that sent the request.
         tenants: Tenants,
         /// The replica to place the request on.
         replica: ReplicaId,
         /// The capacity that the request needs on the replica.
         need: Arc<ReplicaNeed>,
     },
-    /// Updates the recorded state of a pool's replicas. Requires cluster level 6.
+    /// Updates the recorded state of the inference replicas that serve a pool. Requires cluster feature level 6.
     Replicas {
         /// The name of the pool.
         pool: Arc<str>,
@@ -147,51 +156,57 @@ pub enum Op {
         #[serde(flatten)]
         change: ReplicaChange,
     },
-    /// Reserves a slice of a caller's limits, from which a node admits many requests locally.
+    /// Reserves part of a caller's rate limits and quotas for one node in advance (a slice), so that the node can admit
+    /// many of the caller's requests without contacting the leader.
     Lend {
-        /// The lease that receives the slice.
+        /// The lease of the node that receives the reserved capacity.
         who: LeaseId,
         /// The reservation's sequence number, assigned by the node.
         seq: u64,
-        /// The maximum combined usage of the slice's requests.
+        /// The reserved amounts, which are the most that all requests admitted from this reservation can use together.
         #[serde(flatten)]
         amounts: CallerAmounts,
-        /// The caller's limits.
+        /// The limits of the API key, user and team that the capacity is reserved from.
         tenants: Tenants,
     },
-    /// Lowers the charge for a lost reservation. A charge can be corrected only once, while its window is open.
+    /// Lowers the charge for a reservation to its actual usage, after it was charged in full because its node was lost.
+    /// A charge can be corrected only once, and only until its quota window ends.
     Correct {
         /// The node that held the reservation.
         node: NodeId,
-        /// The incarnation that held the reservation.
+        /// The run of the node's process that held the reservation.
         incarnation: Incarnation,
         /// The reservation's sequence number.
         seq: u64,
         /// The request's actual usage.
         used: Spend,
     },
-    /// Starts the next day for quotas.
+    /// Advances the ledger's current day, which resets daily quotas.
     RollDay {
         /// Days since 1970-01-01 in the quota time zone. Must be the current day plus one, unless no day is set yet.
         day: u64,
     },
-    /// Removes rows that are equivalent to a newly created row.
+    /// Garbage-collects the ledger state. Removes records that no longer carry information, such as idle tenants and
+    /// expired revocations.
     Checkpoint,
-    /// Revokes a key or all of a tenant's keys, regardless of the contents of any key store.
+    /// Revokes an API key or all of a tenant's API keys. The revocation applies even if a key store still lists the
+    /// keys as valid.
     Revoke {
         /// The credential to reject from now on.
         credential: Credential,
-        /// The last day to keep the revocation, which is a year after the key expires or `u64::MAX`.
+        /// The last day on which the ledger keeps this revocation. It is one year after the key expires, or `u64::MAX`
+        /// to keep the revocation permanently.
         ///
         /// Units: days since 1970-01-01, as in `RollDay`.
         until_day: u64,
     },
-    /// Starts the next month for quotas.
+    /// Advances the ledger's current month, which resets monthly quotas.
     RollMonth {
         /// Months since January 1970 in the quota time zone. Must be the current month plus one, unless none is set.
         month: u64,
     },
-    /// Starts a new quarter hour. Hourly quotas and the days of tenants with a custom time zone use quarter hours.
+    /// Advances the ledger's current quarter hour. Hourly quotas, and the quotas of tenants with a custom time zone,
+    /// reset on quarter-hour boundaries.
     RollQuarter {
         /// Quarter hours since the Unix epoch. Must be later than the current quarter hour.
         quarter: u64,
@@ -207,53 +222,60 @@ pub enum Op {
         /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Corrects a tenant's usage in an open window after its requests were repriced. Requires cluster level 6.
+    /// Corrects a tenant's recorded usage in a quota window that has not ended yet, after the cost of its requests was
+    /// recalculated. Requires cluster feature level 6.
     RepriceQuota {
         /// The tenant and its limits.
         limits: TenantLimits,
         /// The quota to correct.
         kind: QuotaKind,
-        /// The window in which the requests were counted.
+        /// The number of the quota window, such as the day or month, in which the requests were counted.
         window: u64,
         /// The change in the cost of the requests, which is negative if they cost less.
         delta: i64,
     },
-    /// Sets a tenant's limits. These limits also apply to reservations that carry an older version.
+    /// Sets a tenant's limits. Reservations carry their own copy of the limits, and these limits override that copy if
+    /// its version is older.
     SetTenant {
         /// The tenant's new limits.
         limits: TenantLimits,
     },
-    /// Enables the features of a cluster level. From then on, every build in the cluster must support that level.
+    /// Raises the cluster's feature level, which enables the features of that level. From then on, every node must run
+    /// a build that supports the level.
     Finalize {
-        /// The new cluster level. The cluster never returns to a lower level.
+        /// The new feature level of the cluster. The level can never be lowered again.
         level: u32,
     },
     /// Sets how nodes serve a pool when they cannot reach a majority.
     SetMode {
         /// The name of the pool.
         pool: Arc<str>,
-        /// The mode to use without a majority.
+        /// How a node handles the pool's requests while it cannot reach a majority of the cluster.
         mode: DegradedMode,
-        /// The percentage of the pool that is divided into shares in `fair_share` mode. The rest is the common part.
+        /// The percentage of the pool's capacity that is split into fixed per-node shares in `fair_share` mode. The
+        /// rest stays available to all nodes through the leader.
         share_percent: u8,
-        /// The nodes that own the shares, which are the voters in order.
+        /// The nodes that each get a fixed share of the pool. They are the cluster's Raft voters, in order.
         owners: Vec<NodeId>,
     },
-    /// Reports the results of upstream requests to a target. Nodes report every failure, and a response after failures.
+    /// Reports the results of upstream requests to a target's circuit breaker. Nodes report every failure, but report a
+    /// successful response only if it follows failures.
     #[serde(rename = "outcome")]
     ReportCalls {
         /// The name of the target.
         target: Arc<str>,
-        /// Whether the target responded before the failures in `failures`. A rejection also counts as a response.
+        /// Whether the target returned a response before the failures that `failures` counts, which ends any earlier
+        /// run of failures. A response that rejects the request also counts.
         answered: bool,
         /// The number of consecutive failures, counting only failures that the target caused.
         failures: u32,
-        /// The probe ID if the request was a probe. A probe with neither a response nor a failure was never sent.
+        /// The ID of the circuit breaker probe, if the request was one. A probe that is reported with `answered` unset
+        /// and no failures was never sent.
         probe: Option<ProbeId>,
         /// The settings for opening the circuit and probing the target.
         limits: CircuitLimits,
     },
-    /// Allows a node to probe a target whose circuit is open.
+    /// Allows a node to send one trial request (a probe) to a target whose circuit breaker is open.
     ProbeGrant {
         /// The ID of the probe, which includes its node.
         id: ProbeId,
@@ -281,9 +303,9 @@ pub enum Op {
         node: NodeId,
         /// The request ID.
         request: [u8; 16],
-        /// The hash of the request's content.
+        /// The hash of the request's content, used to detect that an idempotency key is reused for a different request.
         asked: [u8; 16],
-        /// The duration of the claim.
+        /// How long the request owns the idempotency key before the claim expires.
         ///
         /// Units: microseconds of ledger time.
         ttl_us: u64,
@@ -295,7 +317,8 @@ pub enum Op {
         /// The ID of the request that owns the key.
         request: [u8; 16],
     },
-    /// Starts or stops draining a node. A draining node returns its capacity and receives no new slices or shares.
+    /// Starts or stops draining a node. A draining node returns the capacity that it holds and is given no more
+    /// capacity in advance.
     Drain {
         /// The node to drain.
         node: NodeId,
@@ -308,19 +331,20 @@ pub enum Op {
     Fence {
         /// The node to fence.
         node: NodeId,
-        /// The incarnation that is dead.
+        /// The run of the node's process that the operator confirmed to be dead.
         incarnation: Incarnation,
         /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Starts a session for an API key.
+    /// Starts an agent session, which has its own token limit and budget, under an API key.
     BeginSession {
-        /// The session's scope and the per-session limits of its key.
+        /// The scope that identifies the session, with the per-session limits that its API key defines.
         limits: TenantLimits,
-        /// The session's other attributes.
+        /// The details of the new session, such as its name, its parent session and the limits that the client
+        /// requested.
         start: SessionStart,
     },
-    /// Stops a session or allows it to continue.
+    /// Stops an agent session, or lets it continue with additional tokens and budget.
     ChangeSession {
         /// The scope of the session.
         scope: Scope,
@@ -333,7 +357,8 @@ pub enum Op {
         /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Records that a request was rejected outright because too little of a quota remained.
+    /// Records that a tenant's quota is exhausted, meaning that a request was rejected immediately because too little
+    /// of the quota remained.
     Exhausted {
         /// The tenant that owns the quota.
         scope: Scope,
@@ -356,17 +381,19 @@ pub enum Op {
         /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Records the limits that a provider reported, which apply to all nodes together.
+    /// Records the rate limits that a provider reported for a pool. The limits apply to the combined traffic of all
+    /// nodes.
     HearProvider {
         /// The name of the pool. The pool is created if it does not exist.
         pool: Arc<str>,
-        /// The maximum request duration as in `SetPool`. Used only if the pool is created.
+        /// The maximum duration of a request, in microseconds. Used only if this operation creates the pool.
         request_us_max: u64,
         /// The provider's report.
         #[serde(flatten)]
         report: ProviderReport,
     },
-    /// Changes the schedules, or reports which schedules are active according to a node's wall clock.
+    /// Changes the scheduled (time-based) limits, or reports which of them are currently active according to a node's
+    /// wall clock.
     TimeRules {
         /// The change to apply.
         #[serde(flatten)]
@@ -384,28 +411,31 @@ pub struct ProviderReport {
     /// The remaining capacity of each rate limit, if the provider reported it.
     #[serde(serialize_with = "amounts::serialize_remaining")]
     pub left: ByRate<Option<u64>>,
-    /// The backoff in microseconds, if the provider rejected a request and asked for a backoff.
+    /// How long to stop sending requests to the provider, in microseconds. Set if the provider rejected a request and
+    /// asked the gateway to back off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rest_us: Option<u64>,
 }
 
-/// The ID of a lease, which consists of a node, an incarnation and an epoch.
+/// Identifies a lease, which is a node's time-limited permission to admit requests locally. It consists of the node,
+/// the run of its process (incarnation) and the lease's sequence number (epoch).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize)]
 pub struct LeaseId {
     /// The node that holds the lease.
     pub node: NodeId,
-    /// The incarnation of the node's process.
+    /// The number that identifies the current run of the node's process. It changes with every restart.
     pub incarnation: Incarnation,
     /// The sequence number of the lease.
     pub epoch: Epoch,
 }
 
-/// The ID of a probe. The node assigns the ID, so it can report the probe's end even if the grant was lost.
+/// The ID of a circuit breaker probe, a trial request to a failing target. The node assigns the ID itself, so it can
+/// report that the probe ended even if it never received the leader's permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct ProbeId {
     /// The node that sends the probe.
     pub node: NodeId,
-    /// The incarnation of the node's process.
+    /// The number that identifies the current run of the node's process. It changes with every restart.
     pub incarnation: Incarnation,
     /// The sequence number that the process assigned to the probe.
     pub number: u64,
@@ -416,28 +446,31 @@ pub struct ProbeId {
 pub struct Report {
     /// The node's counters for each pool.
     pub pools: Vec<PoolReport>,
-    /// The sequence numbers of the reservations whose units are now included in the `pools` counters.
+    /// The sequence numbers of the reservations that the leader granted individually and that the node has since
+    /// started. Their tokens and requests are now included in the counters in `pools`.
     pub absorbed: Vec<u64>,
     /// The reservations that have ended.
     pub ends: Vec<ReservationEnd>,
     /// The low-water mark. Every reservation with a lower sequence number has ended.
     pub low: u64,
-    /// The pool shares that the node has written to disk, as pairs of pool ID and share version.
+    /// The node's fixed shares of pools (for `fair_share` mode) that it has saved to disk, as pairs of pool ID and
+    /// share version.
     pub shares: Vec<(PoolId, u64)>,
-    /// The slices of callers' limits that the node has reduced.
+    /// The new, smaller sizes of the slices (capacity reserved in advance from a caller's limits) of which the node has
+    /// returned an unused part.
     pub lowered: Vec<SliceReduction>,
 }
 
-/// The new maximum size of a slice of a caller's limits, after its node has returned the rest. The rate and quota
-/// amounts are final, so the slice admits no further requests.
+/// Reports that a node has returned the unused part of a slice (capacity reserved in advance from a caller's limits),
+/// and how much the slice keeps. The rate and quota amounts are final, so the slice admits no further requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SliceReduction {
-    /// The sequence number of the slice's reservation.
+    /// The sequence number of the reservation that is being reduced.
     pub seq: u64,
-    /// The amount of each limit that the slice keeps.
+    /// The amount of each limit that stays reserved. The rest is returned to the caller's limits.
     #[serde(flatten)]
     pub amounts: CallerAmounts,
-    /// The tokens that the slice's requests have used so far in excess of what they and the slice reserved.
+    /// The tokens that the requests admitted from this reservation have used so far beyond what was reserved for them.
     #[serde(skip_serializing_if = "is_zero")]
     pub overrun: u64,
 }
@@ -452,9 +485,11 @@ fn is_zero(units: &u64) -> bool {
 pub struct ReservationEnd {
     /// The reservation's sequence number.
     pub seq: u64,
-    /// The actual usage, or `None` if the reservation was void.
+    /// The tokens and cost that were actually used, or `None` if the reservation was released unused, e.g. because the
+    /// request was never sent.
     pub used: Option<Spend>,
-    /// The number of requests that were sent, if the reservation is a slice.
+    /// The number of requests that were sent under this reservation, if it covered many requests (a slice of a caller's
+    /// limits). Otherwise 0.
     #[serde(skip_serializing_if = "is_zero")]
     pub requests: u64,
 }
@@ -481,11 +516,11 @@ pub enum Effect {
         scope: Scope,
         /// The quota that reached the threshold.
         kind: QuotaKind,
-        /// The window in which the threshold was reached.
+        /// The number of the quota window, such as the day or month, in which the threshold was reached.
         window: u64,
         /// The threshold, as a percentage of the quota.
         percent: u8,
-        /// The usage in the window.
+        /// The amount of the quota that has been used in the current quota window.
         used: u64,
         /// The quota's limit.
         limit: u64,
@@ -499,11 +534,12 @@ pub enum Outcome {
     Done,
     /// The operation succeeded for the pool with this ID.
     Pool(PoolId),
-    /// The process is registered with this incarnation.
+    /// The node's process was registered. The payload is the incarnation that identifies this run of the process.
     Up(Incarnation),
-    /// The specified lease is not current. Contains the current epoch if the incarnation is still alive.
+    /// The operation was ignored because it refers to an outdated lease. The payload is the epoch of the node's current
+    /// lease, or `None` if that run of the node's process has ended too.
     Stale(Option<Epoch>),
-    /// A reservation was made with this hold.
+    /// The reservation succeeded. The payload describes the capacity that was reserved.
     Reserved(Hold),
     /// The pool has insufficient capacity, and nothing was reserved.
     Short,
@@ -537,13 +573,14 @@ pub enum Retry {
     OnRelease,
     /// The request can never succeed under this limit, which allows at most this amount.
     Never(u64),
-    /// The request can never succeed, because the session was stopped or because too little of a lifetime quota remains
-    /// even after running requests complete.
+    /// The request can never succeed. Either its session was stopped, or a lifetime quota will not have enough left
+    /// even after the running requests complete.
     Ended,
 }
 
 impl Retry {
-    /// Returns the time at which a quota resets, given its current `window`.
+    /// Returns the `Retry` for the moment when the quota `kind` resets. `window` is the number of the quota's current
+    /// window, and `clock` is the tenant's custom time zone, if it has one.
     pub fn at_window_reset(clock: Option<LocalClock>, kind: QuotaKind, window: u64) -> Self {
         match (kind.window(), clock) {
             (QuotaWindow::Total, _) => Self::Ended,
@@ -558,24 +595,30 @@ impl Retry {
     }
 }
 
-/// The pool units that a reservation took, and whether the reservation holds tenant limits until it ends.
+/// The result of a successful reservation: the pool capacity that was reserved, and what remains of the caller's
+/// quotas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Hold {
-    /// The units that the node adds to its counters when it starts the request.
+    /// The pool capacity that was reserved. The node adds it to its own usage counters when it starts the request.
     pub amounts: Amounts,
-    /// Whether the reservation holds tenant limits, in which case the node must report its end.
+    /// Whether capacity is also reserved from the limits of an API key, user or team. If so, the node must report when
+    /// the reservation ends.
     pub holds_tenant_limits: bool,
-    /// The lowest remaining amount among the token quotas.
+    /// The tokens left in the caller's token quota that has the least remaining, or `None` if the caller has no token
+    /// quota.
     pub quota_left: Option<u64>,
-    /// The lowest remaining amount among the budgets, in nano-USD.
+    /// The amount left in the caller's budget that has the least remaining, in nano-USD, or `None` if the caller has no
+    /// budget.
     pub budget_left: Option<u64>,
     /// The session's remaining budget in nano-USD, followed by its remaining tokens.
     pub session_left: [Option<u64>; 2],
-    /// The slot of ledger time in which the reservation was made. Refunds are calculated from this slot.
+    /// The 100 ms slot of ledger time in which the reservation was made. Any unused capacity is later reported as a
+    /// refund for this slot.
     pub slot: u64,
     /// The quotas that the reservation counts toward.
     pub counted_quotas: CountedQuotas,
-    /// The reserved amounts, if the reservation is a slice of all of a caller's limits.
+    /// The amounts that were granted, if this reservation is a slice: capacity reserved in advance from all of a
+    /// caller's limits to cover many requests.
     pub slice: Option<CallerAmounts>,
     /// The replica that the request was placed on, if any. The node must report the end of a placed request.
     pub replica: Option<ReplicaId>,

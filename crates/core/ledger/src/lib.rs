@@ -118,7 +118,8 @@ pub mod rules;
 pub mod state;
 pub mod time;
 
-/// The cluster level of each release, oldest first.
+/// The cluster feature level that each release introduced, oldest release first. The level determines which log and
+/// state features the cluster may use, so that nodes on older releases keep working during an upgrade.
 ///
 /// Builds between releases used other levels, which current builds cannot open. A release's additions to the log or the
 /// ledger are used only once the cluster has reached that release's level.
@@ -131,7 +132,7 @@ pub mod time;
 /// - Release 4 adds IP allowlists, which nodes on earlier releases would not enforce, and rule (u).
 pub const LEVELS: [u32; 4] = [1, 5, 6, 7];
 
-/// The cluster level of this build.
+/// The highest cluster feature level that this build supports.
 pub const LEVEL: u32 = LEVELS[LEVELS.len() - 1];
 
 #[cfg(test)]

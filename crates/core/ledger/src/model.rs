@@ -36,7 +36,8 @@ pub struct NodeId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Incarnation(pub u64);
 
-/// The fencing number of a node's lease, which increases whenever the ledger expires the lease.
+/// The sequence number of a node's lease. It increases whenever the ledger expires the lease, so that messages sent
+/// under an old lease can be recognized and ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Epoch(pub u64);
 
@@ -49,8 +50,8 @@ pub struct PoolId(pub u32);
 pub struct Priority(pub u8);
 
 impl Priority {
-    /// The priority of batch requests. They wait behind all other priorities under every discipline, and never age
-    /// (`policy/batch_requests.rs`).
+    /// The priority of batch requests, which is the lowest. They wait behind all other requests under every queue
+    /// discipline, and waiting never raises their priority (see `policy/batch_requests.rs`).
     pub const BATCH: Self = Self(u8::MAX);
 }
 
@@ -124,8 +125,9 @@ impl Rate {
 /// The number of requests that a client typically sends together, for example to load a page.
 const TYPICAL_REQUEST_BURST: u64 = 5;
 
-/// The period whose refill caps the size of a single request. Providers define their limits per minute, and accept a
-/// prompt as large as that limit.
+/// The period, in microseconds, that determines the largest allowed request: a single request may use as many units as
+/// the rate limit refills in this time. Providers define their limits per minute, and accept a prompt as large as that
+/// limit.
 const REQUEST_WINDOW_US: u64 = 60_000_000;
 
 /// The parameters of a token bucket: a refill rate and a burst size.
@@ -138,7 +140,7 @@ pub struct BucketLimit {
 }
 
 impl BucketLimit {
-    /// Returns the maximum size of a single request.
+    /// Returns the largest number of units, such as tokens, that this limit allows for a single request.
     ///
     /// The maximum is the refill over one minute or over the rate's period, whichever is longer. It is never less than
     /// the burst size.
@@ -149,7 +151,9 @@ impl BucketLimit {
         u64::try_from(filled).unwrap_or(u64::MAX).max(self.burst)
     }
 
-    /// Returns whether a request is larger than the burst and can still be admitted from a full bucket (rules t and u).
+    /// Returns whether a request of `units` exceeds the burst size but may still be admitted when the bucket is full.
+    /// This requires that `rules` allows such requests and, if it caps their size, that `units` is at most
+    /// [`Self::request_max`] (rules t and u in the crate documentation).
     pub(crate) fn admits_above_burst(&self, units: u64, rules: crate::rules::Rules) -> bool {
         rules.admits_above_burst && units > self.burst && (!rules.request_size_is_capped || units <= self.request_max())
     }
@@ -192,7 +196,8 @@ pub enum DegradedMode {
     /// Requests are rejected.
     #[default]
     FailClosed,
-    /// Requests are served from the node's own share, so the limits remain exact.
+    /// Each node serves requests from its own fixed share of the pool's capacity, so the limits are still never
+    /// exceeded.
     FairShare,
     /// Requests are served without limits, and an alert is raised.
     FailOpen,
@@ -250,27 +255,29 @@ impl TenantLimits {
         self.has_only_token_quotas() && self.quotas.iter().next().is_none()
     }
 
-    /// Returns whether completing a request can release a permit, tokens or quota. A completed request still counts
-    /// toward the request rate limit.
+    /// Returns whether a completed request frees capacity under these limits, such as a concurrency permit or unused
+    /// tokens or quota. Returns `false` if there is only a request rate limit, because a completed request still counts
+    /// toward it.
     pub(crate) fn releases_on_completion(&self) -> bool {
         !Self { requests: None, ..*self }.is_unlimited()
     }
 
-    /// Returns whether token quotas are the only limits. In a release 1 cluster, nodes can hold slices of only such
-    /// limits.
+    /// Returns whether the tenant has no limits other than token quotas that nodes can reserve from in advance. In a
+    /// release 1 cluster, nodes can enforce only such limits locally.
     pub fn has_only_token_quotas(&self) -> bool {
         let has_rates = self.rates().iter().any(Option::is_some) || self.concurrent.is_some();
         !has_rates && self.is_lendable() && self.quotas.iter().all(|(kind, _)| kind.unit() == QuotaUnit::Tokens)
     }
 
-    /// Returns the first release that supports these limits.
+    /// Returns the number of the oldest gateway release (1 or 2) that supports every kind of limit that is set here.
     pub fn min_release(&self) -> u8 {
         let is_later = |kind: QuotaKind| !matches!(kind.number(), 0..4) && self.scope.kind != ScopeKind::Session;
         let has_halves = self.input_tokens.is_some() || self.output_tokens.is_some();
         if has_halves || self.clock.is_some() || self.quotas.iter().any(|(kind, _)| is_later(kind)) { 2 } else { 1 }
     }
 
-    /// Returns whether nodes can hold slices of these limits. If not, the leader decides every request.
+    /// Returns whether a node can reserve part of these limits in advance (a slice) to admit requests locally. If not,
+    /// the leader decides every request.
     ///
     /// Sessions are excluded because their budget is small compared with the maximum cost of their requests. Input and
     /// output token limits are excluded because their split within a slice is not known in advance. Custom time zones
@@ -300,14 +307,14 @@ impl Default for CircuitLimits {
 /// The quotas and quota windows that a reservation counts toward.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CountedQuotas {
-    /// The quota windows that the reservation counts toward.
+    /// The day, month and quarter hour in which the reservation is counted.
     pub windows: Windows,
-    /// A bit set of the quotas. See [`CountedQuotas::bit`].
+    /// A bit set of the quotas that the reservation counts toward, with the layout defined by [`CountedQuotas::bit`].
     pub quotas: u64,
 }
 
 impl CountedQuotas {
-    /// Returns the bit for a quota of a key, user or team.
+    /// Returns the bit mask that represents the quota `kind` of a key, user or team in [`CountedQuotas::quotas`].
     ///
     /// Usage records store these bits, so the layout must never change. It has space for four scope types with 15 quota
     /// types each.

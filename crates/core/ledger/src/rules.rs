@@ -4,42 +4,56 @@
 //! Every rule is enabled in the shipped build. To prove that each rule is needed, a test disables it and runs a
 //! scripted scenario in which a limit is then violated.
 
-/// The set of rules that are enabled.
+/// Switches for the safety rules that keep the ledger from exceeding a limit. All are on in production, and tests turn
+/// off one at a time to show that it is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Rule (a): leased units still occupy the bucket.
+    /// Rule (a): units that were leased to a node count against the bucket's burst size until they are spent or
+    /// returned, so that the bucket cannot refill in their place.
     pub(crate) leased_units_occupy: bool,
     /// Rule (b): the lease holder checks the lease's expiration at every admission.
     pub(crate) holder_checks_expiry: bool,
-    /// Rule (c): a lease is measured from the send time of its renewal.
+    /// Rule (c): a lease's duration is measured from when the node sent the renewal and not from when the reply
+    /// arrived, so that a delayed reply cannot extend the lease.
     pub(crate) lease_starts_at_send_time: bool,
-    /// Rule (d): the rate units of an expired lease are burned.
+    /// Rule (d): when a lease expires, the rate limit units that its node still held are treated as spent and are not
+    /// returned, because the node may have used them.
     pub(crate) expired_units_burn: bool,
-    /// Rule (e): refill is based on ledger time.
+    /// Rule (e): buckets refill according to the timestamps in the log (ledger time), so that a leader whose clock is
+    /// ahead cannot fill them instantly.
     pub(crate) refill_uses_ledger_time: bool,
-    /// Rule (f): a refund is capped at the smallest headroom since its reservation.
+    /// Rule (f): a refund is capped at the smallest free space that the bucket has had since the reservation, because
+    /// any more would have overflowed the bucket in the meantime.
     pub(crate) refund_within_headroom: bool,
-    /// Rule (g): the clock is checked again just before a request is sent.
+    /// Rule (g): a node checks its clock again just before it sends a request upstream, so that a stalled process
+    /// cannot send the request after its lease has expired.
     pub(crate) send_checked_again: bool,
-    /// Rule (h): shares are subtracted from the common part of a pool.
+    /// Rule (h): the nodes' fixed shares of a pool are subtracted from the capacity that the leader can grant, so that
+    /// no capacity is given out twice.
     pub(crate) shares_are_subtracted: bool,
-    /// Rule (i): a share shrinks only after its owner acknowledges the change.
+    /// Rule (i): a node's fixed share of a pool is reduced only after that node has confirmed that it saved the change,
+    /// so that a node that is cut off cannot use capacity that was given to others.
     pub(crate) owners_acknowledge: bool,
-    /// Rule (j): a process starts with empty shares.
+    /// Rule (j): the token buckets of a node's fixed pool shares are empty when its process starts, so that a restart
+    /// does not let it spend the same capacity again.
     pub(crate) shares_start_empty: bool,
-    /// Rule (k): a circuit has at most one outstanding probe.
+    /// Rule (k): an open circuit breaker allows only one trial request (probe) at a time across the cluster.
     pub(crate) one_probe: bool,
-    /// Rule (l): a node is fenced only after its lease has expired.
+    /// Rule (l): the capacity of a node that an operator declared dead (fenced) is released only after its lease has
+    /// expired, because the node could use it until then.
     pub(crate) fence_waits_for_expiry: bool,
     /// Rule (m): the maximum usage of running requests counts as used.
     pub(crate) holds_count_as_used: bool,
-    /// Rule (n): a lost process's reservations are charged in full.
+    /// Rule (n): if a node's process is lost, its open reservations are charged at their full amount, because the
+    /// provider may still bill for those requests.
     pub(crate) lost_reservations_are_charged: bool,
     /// Rule (o): a session's usage is kept for 7 days after its last request.
     pub(crate) sessions_are_kept: bool,
-    /// Rule (p): schedules take effect only when a majority of wall clocks agree.
+    /// Rule (p): a scheduled limit takes effect only when the wall clocks of a majority of the nodes agree that it is
+    /// active, so that one wrong clock cannot trigger it.
     pub(crate) schedules_need_clock_majority: bool,
-    /// Rule (q): a provider's limits also apply to the pool.
+    /// Rule (q): the rate limits that a provider reports are enforced on the pool too, so that all nodes together stay
+    /// within them.
     pub(crate) provider_limits_apply: bool,
     /// Rule (r): no node calls a provider during a backoff.
     pub(crate) provider_backoff_applies: bool,
@@ -47,7 +61,8 @@ pub struct Rules {
     pub(crate) stamps_continue_from_log: bool,
     /// Rule (t): a full bucket admits a request that is larger than the burst size.
     pub(crate) admits_above_burst: bool,
-    /// Rule (u): a single request cannot exceed one minute of the rate.
+    /// Rule (u): a request that is larger than the burst size is admitted only if it needs no more than the rate limit
+    /// refills in one minute.
     pub(crate) request_size_is_capped: bool,
 }
 

@@ -9,19 +9,20 @@ use crate::rules::Rules;
 /// The maximum drift of a boot clock, in parts per million.
 pub const DRIFT_PPM_MAX: u64 = 500;
 
-/// The duration of a lease unless it is renewed: `D`. A renewal takes at most 2.5 round trips, a small part of this at
-/// any supported distance.
+/// How long a node's lease lasts unless it is renewed (`D` in the design documents). A renewal takes at most 2.5 round
+/// trips, which is much shorter than a lease at any supported network latency.
 ///
 /// Units: microseconds.
 pub const LEASE_US: u64 = 2_500_000;
 
-/// The interval at which a node in use renews its lease. It is not a timeout.
+/// The interval at which a node that is serving requests renews its lease. This is not a timeout.
 ///
 /// Units: microseconds.
 pub const RENEW_US: u64 = 200_000;
 
-/// The maximum time between admitting a request and sending it: `delta`, of rule (g). It starts when the node has the
-/// grant, so the distance to the leader cannot affect it.
+/// The maximum time between admitting a request and sending it upstream (`delta` in rule g), which keeps a stalled
+/// process from sending after its lease has expired. The time starts when the node receives the grant, so the latency
+/// to the leader does not count.
 ///
 /// Units: microseconds.
 pub const SEND_TIMEOUT_US: u64 = 100_000;
@@ -45,7 +46,8 @@ impl Stamp {
     }
 }
 
-/// Returns the time at which a node must stop using a lease that was renewed by a message sent at `sent`.
+/// Returns the time at which a node must stop using its lease, given the time `sent` at which it sent the last
+/// successful renewal.
 ///
 /// For any allowed clock drift, this time is slightly before the ledger can burn the lease's units.
 pub fn lease_end(sent: BootTime) -> BootTime {
@@ -86,7 +88,8 @@ impl LedgerClock {
         ClockSnapshot { term: self.term, offset_us: i64::try_from(self.offset).unwrap_or(i64::MIN) }
     }
 
-    /// Restores the state saved by an earlier process during this machine boot, so that the restart looks like a pause.
+    /// Restores the clock state that an earlier process saved since the machine last booted. Ledger time then continues
+    /// across the restart as if the process had only been paused.
     pub fn restore(&mut self, known: ClockSnapshot) {
         if self.rules.stamps_continue_from_log {
             (self.term, self.offset) = (known.term, i128::from(known.offset_us));

@@ -49,7 +49,8 @@ pub struct BalanceChanges {
 }
 
 impl Price {
-    /// Returns the supplier's cost for `tokens`, rounded to the nearest nanodollar.
+    /// Returns the amount that the supplier charges for `tokens`, excluding the commission, rounded to the nearest
+    /// nanodollar.
     pub fn cost(self, tokens: Tokens) -> u64 {
         let part = |tokens: u64, price: u64| u128::from(tokens) * u128::from(price);
         let thousandth = part(tokens.prompt, self.input_nano_usd_per_1k)

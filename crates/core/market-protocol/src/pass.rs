@@ -5,11 +5,11 @@ use crate::money::Price;
 use crate::signing::{self, BadSignature, PublicKey, SigningKey};
 use serde::{Deserialize, Serialize};
 
-/// The lifetime of a regular pass.
+/// The lifetime of a regular marketplace pass, in seconds.
 pub const LIFETIME_S: u64 = 600;
 
-/// The lifetime of the long-lived pass that a buyer keeps for marketplace outages. Both passes have the same ID, so
-/// they share one spending limit.
+/// The lifetime in seconds of the backup pass that a buyer keeps for marketplace outages. It has the same ID as the
+/// buyer's regular pass, so the two share one spending limit.
 pub const LONG_LIFETIME_S: u64 = 24 * 3_600;
 
 /// The maximum tolerated clock skew between two gateways.

@@ -28,7 +28,8 @@ impl Offer {
             + 0.05 * if self.is_in_region { 1.0 } else { 0.5 }
     }
 
-    /// Orders the better offer first. Ties are broken by lower price, then by region and then by higher throughput.
+    /// Compares two offers so that the offer with the higher score sorts first. Ties are broken by lower price, then by
+    /// being in the buyer's region, and then by higher throughput.
     pub fn cmp_by_rank(&self, other: &Self) -> Ordering {
         // Round the scores so that floating-point errors do not break ties.
         let rounded = |offer: &Self| (offer.score() * 1e9).round();

@@ -11,13 +11,16 @@ const TOLERANCE_PERCENT: u64 = 2;
 pub enum Settlement {
     /// The supplier receives this amount, in nanodollars. The buyer also pays the commission.
     Paid(u64),
-    /// The supplier receives this amount for an interrupted response, of which each side saw a different portion.
+    /// The response was interrupted, so the buyer and the supplier counted different numbers of tokens. The supplier
+    /// receives this amount, in nanodollars.
     Interrupted(u64),
-    /// The reports differ too much. Nothing is paid, and the mismatch is recorded for both sides.
+    /// The costs that the buyer and the supplier reported differ too much. Nothing is paid, and the mismatch is
+    /// recorded for both sides.
     Frozen,
 }
 
-/// Settles a response at the lower of the two reported costs, capped at what is left on the pass.
+/// Determines the supplier's payment for a response. The payment is the lower of the costs that the buyer and the
+/// supplier reported, capped by the remaining spending limit of the buyer's pass.
 ///
 /// The costs can differ by at most 2%. If either side reports that the response was interrupted, they can differ by any
 /// amount, because only the supplier counted the tokens that were in transit.

@@ -32,7 +32,8 @@ impl SigningKey {
         PublicKey(self.0.public_key().as_ref().try_into().expect("a public key has 32 bytes"))
     }
 
-    /// Signs a list of strings for a purpose. The encoding is unambiguous, so no other list produces the same message.
+    /// Signs `parts` together with a `purpose` label, and returns the signature in base64url. The encoding is
+    /// unambiguous, so no other list of strings produces the same signed message.
     pub fn sign(&self, purpose: &str, parts: &[&str]) -> String {
         BASE64.encode(self.0.sign(encode_message(purpose, parts).as_bytes()))
     }
@@ -127,7 +128,8 @@ struct TokenHeader {
     typ: String,
 }
 
-/// Joins the purpose and the words into one message, prefixing each with its length.
+/// Joins `purpose` and `parts` into the message to sign. Each string is prefixed with its length, so that the encoding
+/// is unambiguous.
 fn encode_message(purpose: &str, parts: &[&str]) -> String {
     std::iter::once(&purpose).chain(parts).map(|part| format!("{}:{part}\n", part.len())).collect()
 }

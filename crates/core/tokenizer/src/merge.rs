@@ -5,11 +5,11 @@ use crate::table::{NO_RANK, Table};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The maximum length of a piece for which a linear search for the lowest rank is used. Up to this length, the search
-/// is faster than maintaining a heap.
+/// The maximum length in bytes of a piece of text for which the next pair to merge is found by a linear search. Up to
+/// this length, the search is faster than maintaining a heap.
 const SHORT_BYTES_MAX: usize = 64;
 
-/// Counts the tokens of a piece.
+/// Counts the tokens that byte pair encoding produces for one piece of pre-split text.
 pub(crate) fn count(table: &Table, piece: &[u8]) -> usize {
     match piece.len() {
         0 | 1 => piece.len(),
@@ -45,7 +45,8 @@ pub(crate) fn count_short(table: &Table, piece: &[u8]) -> usize {
     }
 }
 
-/// A part of a long piece, stored at the index at which the part starts.
+/// A run of bytes that byte pair encoding has merged so far, as a node of a linked list. Each part is stored at the
+/// index of its first byte in the piece of text.
 #[derive(Clone, Copy)]
 struct Part {
     /// The start offset of the previous part.

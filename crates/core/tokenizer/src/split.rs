@@ -5,7 +5,8 @@
 
 use crate::class::Class;
 
-/// The classes that cannot be the leading character before a word's letters. Line breaks are excluded separately.
+/// The character classes that cannot be the optional prefix character of a word, which is typically a space or
+/// punctuation. Line breaks are excluded separately.
 const NON_LEADING: Class = Class::LETTER.or(Class::NUMBER);
 /// The classes of the letters that can start a word in `o200k_base`.
 const WORD_START: Class = Class::UPPER.or(Class::CASELESS).or(Class::MARK);
@@ -31,8 +32,8 @@ pub(crate) fn o200k(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Iterates over the pieces of `text`. `match_specific` matches the pieces that are specific to a vocabulary. Both
-/// vocabularies split numbers and whitespace in the same way.
+/// Splits `text` into the pieces that are tokenized independently. `match_specific` returns the byte length of the next
+/// piece if a vocabulary-specific rule matches. Otherwise, the common rules for numbers and whitespace apply.
 fn split_with<'a>(
     text: &'a str,
     match_specific: impl Fn(&'a str, char) -> Option<usize>,
@@ -76,8 +77,8 @@ fn match_contraction(text: &str) -> usize {
     }
 }
 
-/// Returns the offsets at which a word's letters can start: after a leading character that is not part of the word, or
-/// at 0.
+/// Returns the byte offsets at which a word's letters can start, in the order to try. The first is just after `first`,
+/// if that character can be a word's prefix (e.g. a space). The second is 0.
 fn word_starts(first: char) -> [Option<usize>; 2] {
     let leads = !is_line_end(first) && !Class::from_char(first).intersects(NON_LEADING);
     [leads.then_some(first.len_utf8()), Some(0)]

@@ -9,7 +9,8 @@ pub(crate) struct Table {
     /// The tokens in rank order, each prefixed by one byte with its length.
     tokens: &'static [u8],
     slots: Box<[Slot]>,
-    /// The ranks of two-byte tokens, indexed by their bytes. Merging a piece always starts with these lookups.
+    /// The ranks of all two-byte tokens, indexed directly by their two bytes. This is a fast path, because byte pair
+    /// encoding starts by looking up every adjacent pair.
     pairs: Box<[u32]>,
     /// The length of the longest token.
     max_token_len: usize,

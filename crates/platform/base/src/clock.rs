@@ -52,7 +52,8 @@ pub fn cluster_wall_us() -> u64 {
     }
 }
 
-/// Records how far the majority's wall clock is ahead of the local wall clock. Pass `None` to use the local wall clock.
+/// Records how many microseconds the wall clock of the cluster's majority is ahead of the local wall clock, for use by
+/// `cluster_wall_us`. Pass `None` to use the local wall clock.
 pub fn set_cluster_offset(ahead_us: Option<i64>) {
     let offset_us =
         ahead_us.map(|ahead_us| wall_us().saturating_add_signed(ahead_us).cast_signed() - boot_us().cast_signed());

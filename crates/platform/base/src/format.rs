@@ -78,12 +78,14 @@ pub fn time(wall_us: u64) -> String {
     format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
 }
 
-/// Returns the label for a usage record's status. There, `refused` is a provider's 4xx, not a rejection by the gateway.
+/// Returns the display label for a usage record's status. In usage records, `refused` means that the provider returned
+/// a 4xx status, so it is shown as an upstream error and not as a rejection by the gateway.
 pub fn usage_status(status: &str) -> &str {
     attempt_outcome(if status == "refused" { "failed" } else { status })
 }
 
-/// Returns the label for an attempt's outcome in the explanation of a request.
+/// Returns the display label for the outcome code of an upstream attempt, e.g. `interrupted` for `cut`. Other codes are
+/// returned unchanged.
 pub fn attempt_outcome(outcome: &str) -> &str {
     match outcome {
         "refused" => "rejected",

@@ -7,7 +7,8 @@ use super::{Fault, LoadedConfig, add_line_numbers};
 use base::Problem;
 use raft::group::certificates::{CertExpiry, ExpiryStatus, check_files};
 
-/// Returns the current certificate problems as errors, and upcoming problems as warnings.
+/// Checks the node's TLS certificate files, and returns `(errors, warnings)`. Invalid or expired certificates are
+/// errors. Certificates that expire soon and files that are missing on this machine are warnings.
 pub fn check(loaded: &LoadedConfig) -> (Vec<Fault>, Vec<Fault>) {
     let (faults, warnings) = find_problems(loaded);
     (add_line_numbers(faults, &loaded.lines), add_line_numbers(warnings, &loaded.lines))

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// One key and the value that a layer gives it.
+/// One configuration key with its value and the source that set it: a file, an environment variable or a flag.
 #[derive(Clone, Debug)]
 pub(super) struct Setting {
     pub(super) path: Vec<String>,
@@ -17,10 +17,11 @@ pub(super) struct Setting {
     pub(super) layer: Layer,
 }
 
-/// Variables that have the configuration prefix but set no key. They configure the CLI or select the file.
+/// The environment variables that start with `TOKLIGENCE_` but do not set a configuration key. They configure the CLI
+/// or select the configuration file.
 const RESERVED: [&str; 3] = ["TOKLIGENCE_ADMIN_KEY", "TOKLIGENCE_ENDPOINT", "TOKLIGENCE_ENV"];
 
-/// The path segment that means "every pool" in a default set by the environment.
+/// The placeholder for a model name in a key path, used when an environment variable sets a default for every model.
 pub(super) const EVERY_POOL: &str = "*every*";
 
 /// Reads the settings of a file.
@@ -101,7 +102,8 @@ fn flatten(
     }
 }
 
-/// Returns an empty pool table for each model that is listed only by name.
+/// Returns a setting with an empty `provider.local.NAME` table for each of `models`, so that a model that is listed
+/// only by name gets the default settings.
 fn empty_model_tables(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
     models.into_iter().map(|model| {
         let path = ["provider".to_owned(), "local".to_owned(), model].to_vec();
@@ -135,7 +137,8 @@ fn map_litellm_key(key: &str) -> Option<&'static str> {
     names.into_iter().find(|(name, _)| *name == key).map(|(_, known)| known)
 }
 
-/// Returns whether a table is nested in a table with a user-chosen name: a pool or a price.
+/// Returns whether `path` is directly inside a table with a user-chosen name, which is either `provider.local.NAME` or
+/// `prices.NAME`.
 fn is_in_named_table(path: &[String]) -> bool {
     match path {
         [provider, local, _, _] => provider == "provider" && local == "local",
@@ -144,7 +147,7 @@ fn is_in_named_table(path: &[String]) -> bool {
     }
 }
 
-/// Returns whether a table name is probably a misspelling of a known table.
+/// Returns whether `key` is probably a misspelling of `targets` or `rates`.
 fn is_typo(schema: &Schema, key: &str) -> bool {
     nearest(key, schema.keys()).is_some_and(|known| ["targets", "rates"].contains(&known))
 }
@@ -167,7 +170,8 @@ fn unquoted_name_fault(path: &[String], mut table: &Table, layer: &Layer) -> Fau
     Fault::new(layer, format_key(path), format!("a name that contains a dot must be quoted; write `{line}`"))
 }
 
-/// Reports a plain value where a table is expected. Among user-chosen names, such a value is probably a mistyped key.
+/// Returns the error for a plain value where a table is expected. If the key resembles a known key, it is reported as a
+/// typo instead, because sections with user-chosen names treat any unknown key as a table name.
 fn not_a_table(schema: &Schema, path: &[String], value: &Value, layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
     match nearest(key, schema.keys()).filter(|known| *known != key) {

@@ -2,13 +2,13 @@
 
 use toml::{Table, Value};
 
-/// Each legacy key with its current path.
+/// The legacy configuration keys, as pairs of the old `[section, key]` and the current key path.
 pub(super) const KEYS: [([&str; 2], &[&str]); 2] = [
     (["marketplace", "base_url"], &["provider", "marketplace", "base_url"]),
     (["marketplace", "api_key"], &["provider", "marketplace", "api_key"]),
 ];
 
-/// The path of the key that lists models without their own table.
+/// The path of `provider.local.models`, which declares models by name only, without a table of settings.
 pub(super) const MODELS: [&str; 3] = ["provider", "local", "models"];
 
 /// Moves the values of legacy keys to their current paths, unless the current key is already set.

@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 use tracing_subscriber::EnvFilter;
 
-/// The documented file that `gatewayd config default` prints.
+/// The commented default configuration file that `gatewayd config default` prints.
 pub const DEFAULT_FILE: &str = include_str!("../config/default.toml");
 
 /// The dev mode configuration, used when the working directory has no configuration file.
@@ -84,9 +84,11 @@ pub enum LogFormat {
 pub struct Marketplace {
     /// Whether this gateway participates in the marketplace.
     pub enabled: bool,
-    /// Like `enabled`, except that a node without an account still starts and does not participate.
+    /// Enables the marketplace only if this gateway has a marketplace account. Unlike with `enabled`, a node without an
+    /// account still starts.
     pub marketplace_enabled: bool,
-    /// Whether this gateway may sell capacity. If false, nothing is sold, even if it is published.
+    /// Whether this gateway may sell capacity on the marketplace. If `false`, nothing is sold, even for models that are
+    /// published.
     pub enable_provider: bool,
 }
 
@@ -164,8 +166,8 @@ impl fmt::Display for Fault {
 pub struct Sources {
     /// The path of the configuration file, used in messages, and its contents.
     pub file: Option<(PathBuf, String)>,
-    /// The environment variables. Names that start with `TOKLIGENCE_` set keys, and provider and cloud variables
-    /// supplement them.
+    /// The environment variables. Those that start with `TOKLIGENCE_` set configuration keys. The standard variables of
+    /// providers and clouds, such as `AWS_REGION`, supply values that the configuration omits.
     pub environment: Vec<(OsString, OsString)>,
     /// The command-line flags, each as (flag name, key, value).
     pub flags: Vec<(&'static str, &'static str, String)>,
@@ -266,7 +268,8 @@ pub fn load_with_origin(
     if faults.is_empty() { Ok(LoadedConfig { config, origin, lines }) } else { Err(add_line_numbers(faults, &lines)) }
 }
 
-/// Allows the secret commands that appear in the configuration to run. No other commands are allowed.
+/// Adds every secret command that appears in `value` to the allowlist of commands that may be run to obtain a secret.
+/// Commands that are not in the configuration cannot be run.
 fn allow_secret_commands(value: &Value) {
     match value {
         Value::String(text) => Secret::allow_command(text),
@@ -276,7 +279,9 @@ fn allow_secret_commands(value: &Value) {
     }
 }
 
-/// Resolves the marketplace switches. The highest layer wins. Within a layer, `provider.marketplace.enabled` wins.
+/// Decides whether the marketplace is enabled, because three different keys can set this. A flag takes precedence over
+/// an environment variable, and a variable over the file. Within one source, `provider.marketplace.enabled` takes
+/// precedence.
 fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
     let precedence = |key: &str| match origin.get(key) {
         None | Some(Layer::Default) => 0,
@@ -399,7 +404,8 @@ fn merge(settings: Vec<Setting>) -> (Config, BTreeMap<String, Layer>) {
     (tree.try_into().expect("each setting was read alone before"), origin)
 }
 
-/// Returns the key for the same limit in the other unit. A pool has only one of the two keys.
+/// Returns the per-minute key for a per-second rate limit key and vice versa, e.g. `max_rpm` for `max_rps`. A model can
+/// set only one key of each pair.
 fn other_unit(key: &str) -> Option<&'static str> {
     match key {
         "max_rps" => Some("max_rpm"),
@@ -437,7 +443,8 @@ fn put(tree: &mut Table, path: &[String], value: Value) {
     }
 }
 
-/// Returns the layer of a key. For a table, returns the layer of the first key that is set in the table.
+/// Returns the source (file, environment variable or flag) that set the key `full`. For a table, returns the source of
+/// the first key that is set in the table.
 fn source_layer(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
     // An array of tables is set as a whole.
     let key = [".targets[", ".rates[", ".set[", ".publish["]

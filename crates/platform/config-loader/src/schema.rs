@@ -86,7 +86,8 @@ impl Schema {
         known.into_iter().flatten().map(|(key, _)| key.as_str())
     }
 
-    /// Returns the path of every value that can be set. `names` returns the user-chosen names in use below a path.
+    /// Returns the key path of every value that can be set. For tables that allow user-chosen names, such as model
+    /// names, the callback `names` supplies the names that are in use.
     pub(super) fn leaves(&self, names: &dyn Fn(&[String]) -> Vec<String>) -> Vec<Vec<String>> {
         let mut found = Vec::new();
         self.collect(&mut Vec::new(), names, &mut found);

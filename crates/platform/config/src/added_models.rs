@@ -64,8 +64,9 @@ impl fmt::Debug for AddedModel {
 }
 
 impl Config {
-    /// Merges the added models into this configuration. Returns the result and the problems of added models that cannot
-    /// be served. The file takes precedence for a name unless `over_file` is set.
+    /// Returns this configuration merged with the models and aliases that were added at runtime, and a problem for each
+    /// added model that cannot be served. If a name is also in the configuration file, the file takes precedence unless
+    /// the added entry sets `over_file`.
     pub fn with_added(&self, added: &AddedModels) -> (Self, Vec<Problem>) {
         let mut served = self.clone();
         let mut problems = Vec::new();
@@ -126,8 +127,8 @@ impl Config {
         Ok(pool)
     }
 
-    /// Completes and validates an added pool's cloud settings. Rejects URLs that would let the user who adds the pool
-    /// capture the machine's token.
+    /// Fills in and validates the cloud settings of a model that was added at runtime. Rejects untrusted URLs, which
+    /// would let the user who adds the model capture the machine's cloud credentials. An error is `(key, message)`.
     fn resolve_clouds(&self, label: &str, mut pool: Pool) -> Result<Pool, (String, String)> {
         pool.fill(label, &self.cloud_variables);
         for (at, target) in (1..).zip(pool.targets(label)) {
@@ -146,8 +147,9 @@ impl Config {
         Ok(pool)
     }
 
-    /// Resolves a redacted key to the key in the configuration file, and a `secret:NAME` reference to the file's entry
-    /// in `[secrets]`.
+    /// Replaces a placeholder in `key` with the actual secret. A redacted key becomes `in_file`, the key from the
+    /// configuration file. A `secret:NAME` reference becomes that entry of the file's `[secrets]` section. An error is
+    /// `(field, message)`.
     fn resolve_key(&self, key: &mut Secret, in_file: &Secret, field: &str) -> Result<(), (String, String)> {
         if key.is_text(HIDDEN) {
             key.clone_from(in_file);
@@ -172,14 +174,15 @@ impl Config {
 }
 
 impl Pool {
-    /// Returns the settings that differ from the defaults. API keys appear by source only; URLs still need [`redact::json`].
+    /// Returns the model's settings that differ from the defaults, for display. For API keys, only the source is shown
+    /// and never the value. URLs can still contain credentials, so pass the result through [`redact::json`].
     pub fn display_settings(&self) -> Map<String, Value> {
         let all = serde_json::to_value(self).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
         without_defaults(all, &Self::default())
     }
 
-    /// Returns the targets in the format of the `targets` setting, including a model's implicit single target. API keys
-    /// appear by source only.
+    /// Returns the model's targets for display, in the format of the `targets` setting. A model without that setting
+    /// has one implicit target. For API keys, only the source is shown and never the value.
     pub fn display_targets(&self, label: &str) -> Vec<Value> {
         let shown = |target: &Target| {
             let all =

@@ -6,8 +6,8 @@ use dialects::Family;
 use reqwest::Url;
 use std::fmt::Write as _;
 
-/// Derives the base URL from an address. Strips a trailing API endpoint, and adds the API version to a provider's bare
-/// host.
+/// Derives a provider's base URL from a user-entered URL. Removes a trailing API endpoint path, and appends the API
+/// version if the URL is only a known provider's host.
 pub(super) fn base_url(dialect: Dialect, address: &str) -> String {
     let Ok(mut url) = Url::parse(address) else { return address.to_owned() };
     let path = url.path().trim_end_matches('/');
@@ -78,7 +78,8 @@ pub(super) fn encode_password(address: &str) -> String {
     encoded + "@" + after_password
 }
 
-/// Returns the address with all hosts after the first removed.
+/// Returns a database URL that lists several comma-separated hosts with only its first host, so that it can be parsed
+/// as an ordinary URL.
 fn keep_first_host(address: &str) -> String {
     let hosts = address.rfind('@').or_else(|| address.rfind("//").map(|at| at + 1)).map_or(0, |at| at + 1);
     let end = address[hosts..].find(['/', '?']).map_or(address.len(), |at| hosts + at);
@@ -93,7 +94,8 @@ fn is_well_formed(address: &str) -> bool {
     url.fragment().is_none() && !is_cut
 }
 
-/// Returns whether a string starts with `KEY=VALUE`, as opposed to being the end of a password.
+/// Returns whether `text` has an `=` before any `@`. Such text is probably a URL query, and not the rest of a password
+/// that contains an unescaped `?`.
 fn is_query(text: &str) -> bool {
     text.split('@').next().is_some_and(|before_at| before_at.contains('='))
 }

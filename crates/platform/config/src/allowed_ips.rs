@@ -36,7 +36,8 @@ impl AllowedIps {
         networks.collect::<Result<_, _>>().map(Self).map_err(AllowedIpsError::InvalidEntry)
     }
 
-    /// Returns whether a request from this address is allowed. An unknown address passes only an empty list.
+    /// Returns whether a request from the address `client` is allowed. If the address is unknown (`None`), the request
+    /// is allowed only if the list is empty.
     pub fn allows(&self, client: Option<IpAddr>) -> bool {
         let is_listed = |client: IpAddr| self.0.iter().any(|network| network.contains(&client.to_canonical()));
         self.is_empty() || client.is_some_and(is_listed)
@@ -52,12 +53,12 @@ impl AllowedIps {
         self.0.iter().map(ToString::to_string).collect()
     }
 
-    /// Returns the stored form, which is `None` for an empty list.
+    /// Encodes the list as a JSON array of CIDR strings for storage. Returns `None` for an empty list.
     pub fn encode(&self) -> Option<String> {
         (!self.is_empty()).then(|| serde_json::Value::from(self.to_strings()).to_string())
     }
 
-    /// Parses the stored form.
+    /// Parses the JSON array that `encode` produces. Returns `None` if it is invalid.
     pub fn decode(text: &str) -> Option<Self> {
         Self::parse(&serde_json::from_str::<Vec<String>>(text).ok()?).ok()
     }

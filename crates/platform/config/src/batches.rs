@@ -14,9 +14,10 @@ pub struct Batches {
     pub max_key_mb: u64,
     /// The maximum number of lines of one batch that run concurrently on one node.
     pub max_concurrent: u64,
-    /// The maximum number of concurrent lines for a model without any limits, whose free capacity is unknown.
+    /// The maximum number of batch lines that run concurrently on a model that has no limits, because the free capacity
+    /// of such a model is unknown.
     pub max_concurrent_without_limits: u64,
-    /// Whether lines are sent to a provider's batch service if that is cheaper.
+    /// Whether a batch's requests are forwarded to the provider's own batch API when that is cheaper.
     pub provider_services: bool,
     /// The URL of an S3-compatible bucket for files, with an optional path. If it is empty, files are stored on two
     /// nodes.

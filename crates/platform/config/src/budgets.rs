@@ -2,11 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The `[budgets]` section. It applies to requests under a budget.
+/// The `[budgets]` section, which controls how much is reserved for costs that cannot be estimated from a request's
+/// size, such as provider-run tools. It applies only to requests that count against a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Budgets {
-    /// The limit on billed tool calls that the gateway adds to a request that sets none.
+    /// The maximum number of billed tool calls per request. The gateway adds this limit to requests that do not set
+    /// their own.
     pub max_tool_calls: u32,
     /// The amount that is reserved for a request with tools or files whose cost cannot be capped, in nano-USD.
     pub tool_reserve_nano_usd: u64,

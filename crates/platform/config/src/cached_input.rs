@@ -14,8 +14,8 @@ pub enum CachedInput {
 }
 
 impl CachedInput {
-    /// Returns the percentage for a target with this API format and host. Groq uses OpenAI's format but does not count
-    /// cached tokens: console.groq.com/docs/rate-limits.
+    /// Returns the percentage at which cached input tokens count against limits, for a target with this API format and
+    /// host. Groq uses OpenAI's format but does not count cached tokens: console.groq.com/docs/rate-limits.
     pub fn percent_for(self, dialect: Dialect, host: Option<&str>) -> u8 {
         match self {
             Self::Percent(percent) => percent,

@@ -41,7 +41,8 @@ impl Calendar {
         Self { zone: TimeZone::UTC }
     }
 
-    /// Returns the windows that contain a wall-clock time.
+    /// Returns the quota windows (day, month and quarter hour) that contain `wall_us`, a time in microseconds since the
+    /// Unix epoch.
     pub fn windows(&self, wall_us: u64) -> Windows {
         let date = self.local(wall_us).date();
         let epoch = Date::constant(1970, 1, 1);
@@ -67,7 +68,7 @@ impl Calendar {
         Duration::try_from(start.timestamp().duration_since(now.timestamp())).ok()
     }
 
-    /// Returns the date in this time zone at a time of the wall clock.
+    /// Returns the local date in this time zone at `wall_us`, a time in microseconds since the Unix epoch.
     pub fn date(&self, wall_us: u64) -> Date {
         self.local(wall_us).date()
     }

@@ -11,7 +11,7 @@ use http::HeaderValue;
 use reqwest::{Proxy, Url};
 use std::net::SocketAddr;
 
-/// The lowest priority that a key can have, which is the largest number.
+/// The largest priority number that a key can have. A larger number means a lower priority.
 const PRIORITY_MAX: u8 = 9;
 
 /// The minimum length of an encryption key.
@@ -20,7 +20,8 @@ const ENCRYPTION_KEY_LEN_MIN: usize = 16;
 /// The maximum weight of a target.
 const WEIGHT_MAX: u32 = 1_000;
 
-/// The maximum size of a response that nodes can send to each other, leaving room for its headers.
+/// The upper bound for `idempotency.max_bytes`. A stored response must fit, together with its headers, in one message
+/// between nodes.
 const RESPONSE_BYTES_MAX: usize = 15 << 20;
 
 pub(super) fn config(config: &Config) -> Vec<Problem> {

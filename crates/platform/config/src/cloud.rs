@@ -33,8 +33,8 @@ impl Auth {
     }
 }
 
-/// Returns the cloud that serves models at this host, and the region in the host name. No customer of the cloud can see
-/// the requests sent to such a host.
+/// If `host` is one of a cloud's own model endpoints, returns that cloud and the region in the host name (empty for
+/// Azure). These hosts are trusted, because no customer of the cloud can see the requests sent to them.
 ///
 /// Sources: `vertex/_client.py`, `foundry.py` and `bedrock/_mantle.py` of anthropic; AWS, "Amazon Bedrock endpoints".
 pub(super) fn parse_cloud_host(host: &str) -> Option<(Auth, &str)> {
@@ -77,7 +77,8 @@ impl Target {
         }
     }
 
-    /// Returns whether the target is called with the machine's identity.
+    /// Returns whether the gateway authenticates to this target with the machine's cloud credentials instead of an API
+    /// key.
     pub fn uses_identity(&self) -> bool {
         self.auth != Auth::Key && self.api_key.is_empty()
     }
@@ -86,8 +87,8 @@ impl Target {
         Url::parse(&self.base_url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Infers the region of any target from its host. For a cloud target, also infers the API format from the model and
-    /// derives the URL.
+    /// Fills in the settings that can be inferred. An unset region is taken from the host name. For a cloud target, the
+    /// API format is inferred from the model name, and a missing base URL is derived from the region or resource.
     pub(super) fn complete(&mut self, label: &str) {
         if self.region.is_empty() {
             self.region = parse_cloud_host(&self.host()).map(|(_, region)| region.to_owned()).unwrap_or_default();
@@ -133,7 +134,8 @@ impl Target {
     }
 }
 
-/// The location settings that pools and targets have in common.
+/// Mutable references to the cloud location settings that both `Pool` and `Target` have, so that the same code can fill
+/// in either from environment variables.
 struct LocationFields<'a> {
     auth: Auth,
     is_claude: bool,

@@ -4,7 +4,8 @@ use super::cloud::{is_aws_region, is_host_label, parse_cloud_host};
 use super::{Auth, DeploymentType, Dialect, Target};
 use reqwest::Url;
 
-/// Returns all problems of a target from `Pool::targets`, each with its configuration key.
+/// Validates a target's cloud and region settings, and returns each problem as `(configuration key, message)`. The
+/// target must come from `Pool::targets`, which fills in inferred settings.
 pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
     let Target { auth, region, project, resource, .. } = target;
     let host = target.host();

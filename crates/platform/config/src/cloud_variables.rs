@@ -54,12 +54,13 @@ impl CloudVariables {
         names.iter().find_map(|name| self.get(name))
     }
 
-    /// Returns the path in the variable `name`, or otherwise `at_home` relative to the home directory.
+    /// Returns the path in the environment variable `name`. If the variable is unset, returns `at_home` joined to the
+    /// home directory.
     pub fn path(&self, name: &str, at_home: &str) -> Option<PathBuf> {
         self.get(name).map(PathBuf::from).or_else(|| Some(PathBuf::from(self.get("HOME")?).join(at_home)))
     }
 
-    /// Returns a cloud's model endpoint, if a variable sets it.
+    /// Returns the base URL of a cloud's model API if an environment variable such as `AZURE_OPENAI_ENDPOINT` sets it.
     pub(super) fn endpoint(&self, auth: Auth) -> Option<&str> {
         match auth {
             Auth::Key => None,

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use std::num::NonZeroU32;
 use std::sync::OnceLock;
 
-/// The prefix of encrypted data. Neither JSON nor a backup starts with it.
+/// The magic prefix that marks data as encrypted. Unencrypted JSON and backup files never start with it.
 const MAGIC: &[u8] = b"tokligence sealed 1\n";
 /// The prefix of data that is encrypted with a passphrase.
 const PASSPHRASE_MAGIC: &[u8] = b"tokligence sealed by passphrase 1\n";
@@ -23,11 +23,12 @@ const PASSPHRASE_MAGIC: &[u8] = b"tokligence sealed by passphrase 1\n";
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 const SALT_LEN: usize = 16;
 
-/// The keys of this process. The first key encrypts, and any key can decrypt.
+/// The process-wide keys for encryption at rest. New data is encrypted with the first key, and all keys are tried for
+/// decryption.
 static KEYS: OnceLock<Vec<LessSafeKey>> = OnceLock::new();
 
-/// An encryption key that is separate from the process keys, for data that a client holds and sends back, such as a
-/// browser's sign-in.
+/// An encryption key for data that a client stores and sends back, such as a browser's sign-in state. It is separate
+/// from the process-wide keys for encryption at rest.
 #[derive(Debug)]
 pub struct Cipher(LessSafeKey);
 
@@ -72,7 +73,8 @@ pub enum PassphraseError {
     Incorrect,
 }
 
-/// Installs the keys of this process. Only the first call has an effect.
+/// Loads the keys for encryption at rest from `config` and installs them for the whole process. Only the first call has
+/// an effect.
 ///
 /// # Errors
 /// Returns an error if a key cannot be resolved.

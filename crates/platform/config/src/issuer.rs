@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The issuer value that refers to the Kubernetes cluster in which the nodes run.
+/// The special value of the `issuer` setting that selects the Kubernetes cluster in which the nodes run as the token
+/// issuer.
 pub const KUBERNETES: &str = "kubernetes";
 
 /// The roles that an issuer can assign.
@@ -31,13 +32,13 @@ pub struct Issuer {
     pub address: String,
     /// Claims that every token and sign-in must have, each with its allowed values.
     pub required_claims: BTreeMap<String, ClaimValues>,
-    /// The claim that identifies a user or a program permanently.
+    /// The name of the token claim that contains the permanent ID of a user or a service, e.g. `sub`.
     pub subject: String,
     /// Whether an email address counts as verified when the token does not mark it as verified.
     pub trust_email: bool,
     /// The claim that contains the user's email address.
     pub email: String,
-    /// The claim that contains the name.
+    /// The name of the token claim that contains the user's display name.
     pub name: String,
     /// The claim that contains one or more teams. Dots select nested fields.
     pub team: String,
@@ -49,13 +50,13 @@ pub struct Issuer {
     pub role: String,
     /// The mapping from values of the role claim to this gateway's roles.
     pub roles: BTreeMap<String, String>,
-    /// The claim that contains a priority.
+    /// The name of the token claim that contains the caller's scheduling priority.
     pub priority: String,
     /// The email domains whose users are created automatically on first access.
     pub domains: Vec<String>,
-    /// The profile that provides the limits of automatically created users.
+    /// The name of the limits profile that is applied to automatically created users.
     pub user_profile: String,
-    /// The profile that provides the limits of automatically created teams.
+    /// The name of the limits profile that is applied to automatically created teams.
     pub team_profile: String,
     /// The time for which a sign-in is valid.
     pub sign_in_hours: u64,
@@ -65,7 +66,8 @@ pub struct Issuer {
     pub away_days: Option<u64>,
     /// The certificate file of the issuer's CA, if the nodes do not already trust that CA.
     pub ca_file: String,
-    /// The file with a token that the issuer requires before it returns its signing keys.
+    /// The path of a file with the token that the gateway sends when it fetches the issuer's signing keys, for issuers
+    /// that require authentication.
     pub token_file: String,
 }
 
@@ -80,7 +82,7 @@ pub enum ClaimValues {
 }
 
 impl ClaimValues {
-    /// Returns the values. Each can contain one `*`.
+    /// Returns the allowed claim values. Each value can contain one `*` wildcard.
     pub fn patterns(&self) -> &[String] {
         match self {
             Self::One(value) => std::slice::from_ref(value),
@@ -170,8 +172,9 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Returns the gateway's URL as seen by the sender of a request, for use when `address` is not set. An issuer never
-/// redirects users to a URL that is not registered with it.
+/// Derives the gateway's public URL from a request's `Host` and `X-Forwarded-*` headers, for use when the issuer's
+/// `address` is not set. Trusting these headers is safe, because an issuer redirects users only to URLs that are
+/// registered with it.
 pub fn request_base_url(headers: &HeaderMap, authority: Option<&str>) -> String {
     let text = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim);
     let host = text("x-forwarded-host").or_else(|| text("host")).or(authority).unwrap_or("localhost");

@@ -193,7 +193,8 @@ pub struct Telemetry {
     pub consent: String,
     /// The URL of the service that receives the reports.
     pub base_url: String,
-    /// An arbitrary string. Changing it makes the cluster appear to the receiver as a new installation.
+    /// An arbitrary string that determines the installation ID in telemetry reports. Change it to make the cluster
+    /// appear as a new installation.
     pub renewal: String,
 }
 
@@ -251,7 +252,7 @@ pub enum KeyMode {
     /// Rejects the requests with 503.
     #[default]
     FailClosed,
-    /// Serves the requests under a strict allowance.
+    /// Serves requests with unverified API keys, but under strict token and rate limits for each IP address.
     FailOpen,
 }
 
@@ -283,8 +284,8 @@ pub struct Scheduling {
     pub queue_depth: u32,
     /// The behavior of a node that cannot reach a majority of the cluster.
     pub degraded_mode: DegradedMode,
-    /// The percentage of a `fair_share` pool that is divided among the voters. The rest is available to any node that
-    /// needs it.
+    /// The percentage of a `fair_share` model's limits that is divided among the Raft voters, so that each can keep
+    /// serving without a majority. The rest is available to any node that needs it.
     pub fair_share_percent: u8,
 }
 
@@ -335,9 +336,10 @@ pub enum Policy {
     /// Always serves the more urgent priority first.
     #[default]
     Strict,
-    /// Gives each priority a share with the weight `priority_levels - priority`.
+    /// Serves all priorities in proportion to their weights. A priority's weight is `priority_levels - priority`.
     WeightedFair,
-    /// Always serves priority 0 first, and the other priorities according to their shares.
+    /// Always serves priority 0 first, and serves the other priorities in proportion to their weights, as
+    /// `WeightedFair` does.
     Hybrid,
 }
 
@@ -350,8 +352,8 @@ pub struct Circuit {
     pub failures: u32,
     /// The time for which a circuit breaker stays open before a single request in the cluster probes the target.
     pub open_ms: u64,
-    /// The time for which a target can leave several requests without any response before requests are routed
-    /// elsewhere. The time is extended for targets that are usually slow. 0 disables this check.
+    /// How long a target can leave several requests without any response before new requests are routed to other
+    /// targets, in milliseconds. The time is extended for targets that are usually slow. 0 disables this check.
     pub silent_ms: u64,
 }
 

@@ -18,7 +18,8 @@ const FILE: &str = include_str!("list_prices/prices.txt");
 static PRICES: LazyLock<HashMap<&'static str, Price>> =
     LazyLock::new(|| format::parse(FILE).expect("a test parses the built-in file"));
 
-/// The announced price changes by `PROVIDER/MODEL`, with their start in microseconds of the wall clock.
+/// The announced price changes by `PROVIDER/MODEL`, as `(start time, new price)`. The start time is in microseconds
+/// since the Unix epoch.
 static CHANGES: LazyLock<HashMap<&'static str, (u64, &'static Price)>> = LazyLock::new(|| {
     let change = |(name, price): (&'static str, _)| {
         let (model, day) = name.split_once('>')?;
@@ -28,13 +29,14 @@ static CHANGES: LazyLock<HashMap<&'static str, (u64, &'static Price)>> = LazyLoc
     all().filter_map(change).collect()
 });
 
-/// Returns the price that is in effect at the time that `now` returns.
+/// Returns the list price for `name`, which has the form `PROVIDER/MODEL`. If an announced price change has started by
+/// the time that `now` returns, returns the new price.
 fn find(name: &str, now: impl Fn() -> u64) -> Option<&'static Price> {
     let changed = CHANGES.get(name).filter(|(start, _)| *start <= now()).map(|(_, price)| *price);
     changed.or_else(|| PRICES.get(name).filter(|_| !name.contains('>')))
 }
 
-/// The API hosts of providers, and their prefixes in the file.
+/// Maps each provider's API host to the prefix of its model names in the built-in price list.
 const HOSTS: [(&str, &str); 11] = [
     ("api.openai.com", "openai"),
     ("eu.api.openai.com", "openai"),
@@ -54,12 +56,12 @@ pub fn date() -> &'static str {
     format::header(FILE, "Date")
 }
 
-/// Returns the source of the figures.
+/// Returns the source of the built-in list prices, as stated in the header of `prices.txt`.
 pub fn source() -> &'static str {
     format::header(FILE, "Source")
 }
 
-/// Returns every name and price.
+/// Returns all built-in list prices, each with its `PROVIDER/MODEL` name.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Price)> {
     PRICES.iter().map(|(name, price)| (*name, price))
 }
@@ -67,16 +69,18 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static Price)> {
 /// A provider or cloud whose list prices apply to a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seller {
-    /// The prefixes to try, the most specific first.
+    /// The prefixes, such as `openai/`, under which to look up this seller's models in the price list, most specific
+    /// first.
     prefixes: Vec<String>,
-    /// Whether users choose the names of models there, as with Azure deployments.
+    /// Whether this seller lets customers give models custom names, as with Azure deployments.
     has_deployments: bool,
-    /// Whether the host itself keeps requests in one region.
+    /// Whether the seller's host processes requests in only one region, as `eu.api.openai.com` does.
     pub is_regional: bool,
 }
 
 impl Seller {
-    /// Returns the seller behind a target's base URL. Any other host has none, whatever its models are called.
+    /// Returns the provider or cloud that operates the host in a target's base URL. Returns `None` for an unknown host,
+    /// because list prices do not apply there even if its models have well-known names.
     pub fn for_target(target: &Target) -> Option<Self> {
         let url = Url::parse(&target.base_url).ok()?;
         let host = url.host_str()?.trim_end_matches('.');
@@ -97,8 +101,8 @@ impl Seller {
         Some(Self { prefixes, has_deployments: cloud == Auth::Azure, is_regional: false })
     }
 
-    /// Returns the list price of a model by its name at the provider. `served_as` is its name at the gateway, which identifies a deployment
-    /// whose own name is not a model's.
+    /// Returns the list price of `upstream_model`, the model's name at the provider. If the seller allows custom
+    /// deployment names, `served_as`, the model's name at the gateway, is tried as a fallback.
     pub fn price(&self, upstream_model: &str, served_as: &str) -> Option<&'static Price> {
         let names =
             [upstream_model, base_name(upstream_model)].into_iter().chain(self.has_deployments.then_some(served_as));
@@ -107,7 +111,8 @@ impl Seller {
     }
 }
 
-/// Removes what providers allow around a model's name: a path or an ARN, a Vertex AI version, and the owner of a fine-tuned model.
+/// Returns the plain model name for a price lookup. Removes any path or ARN prefix, a Vertex AI `@version` suffix, and
+/// the owner suffix of a fine-tuned model.
 fn base_name(model: &str) -> &str {
     let name = model.rsplit('/').next().unwrap_or(model);
     let name = name.split('@').next().unwrap_or(name);

@@ -26,7 +26,7 @@ pub struct Marketplace {
     pub max_price_usd_per_million: f64,
     /// The maximum number of requests sent to suppliers per UTC day across the cluster. 0 means unlimited.
     pub free_tier_limit: u64,
-    /// Whether only previously discovered suppliers are used.
+    /// Whether the gateway never contacts the marketplace and uses only the suppliers that it has already discovered.
     pub offline_mode: bool,
     /// The behavior while the marketplace is unreachable.
     pub degradation_mode: MarketplaceMode,
@@ -113,8 +113,8 @@ pub struct Publication {
     pub share_percent: u8,
     /// The tokens per second that buyers can expect. 0 means unknown.
     pub tokens_per_sec: u64,
-    /// The URL at which another marketplace account offers the same model. The marketplace compares responses with that
-    /// reference. An empty string means no reference.
+    /// The URL at which another marketplace account offers the same model. The marketplace checks this offer by
+    /// comparing its responses with responses from that URL. Empty if there is no such reference.
     // Omit the field if it is empty, because nodes of earlier versions read the replicated state and do not know this
     // field.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -136,7 +136,8 @@ impl Default for Publication {
 }
 
 impl Publication {
-    /// Returns a publication that includes every key when it is serialized.
+    /// Returns a sample publication in which no field is skipped during serialization, so that the configuration schema
+    /// can be derived from it.
     pub fn with_every_key() -> Self {
         Self { reference: "https://llm.example.org".to_owned(), ..Self::default() }
     }
@@ -270,7 +271,8 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
     }
 }
 
-/// Validates a marketplace target, which has no URL and must refer to a single model.
+/// Checks that a marketplace target refers to a single model. Returns an error message if the model name `label` is a
+/// pattern and `upstream_model` is not set. Such a target has no URL to validate.
 pub(super) fn check_target(label: &str, upstream_model: &str) -> Option<String> {
     let is_pattern = label.contains('*') && upstream_model.is_empty();
     is_pattern.then(|| format!("is required because {} is a pattern that matches multiple models", quote(label)))

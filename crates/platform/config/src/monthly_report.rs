@@ -15,7 +15,7 @@ pub struct MonthlyReport {
     pub by: Vec<String>,
     /// The day of the following month on or after which the report is generated.
     pub day: u64,
-    /// Whether generating the report also closes the month.
+    /// Whether generating the report also closes the month, after which the month's records can never be changed.
     pub close: bool,
 }
 

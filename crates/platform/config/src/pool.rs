@@ -32,9 +32,10 @@ pub struct Pool {
     pub resource: String,
     /// The identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role.
     pub role: String,
-    /// The geographic scope within which the deployment can forward requests.
+    /// Where the cloud deployment can process requests: anywhere, within a data zone, or only in its own region.
     pub deployment_type: DeploymentType,
-    /// The provider account that owns the key, for targets that share an account. An empty string means unknown.
+    /// A label for the provider account that owns the API key, which identifies targets that share an account. Empty if
+    /// the account is unknown.
     pub account: String,
     /// The model's name at the upstream. If it is empty, the requested name is used.
     pub upstream_model: String,
@@ -55,10 +56,11 @@ pub struct Pool {
     pub max_rpm: u64,
     /// The maximum number of concurrent requests.
     pub max_concurrent: u64,
-    /// The maximum number of tokens in a burst. 0 selects four seconds' worth.
+    /// The burst capacity of the token rate limit. 0 selects the number of tokens that the limit allows in four
+    /// seconds.
     pub burst_tokens: u64,
-    /// The maximum number of requests in a burst. 0 selects one second's worth, raised to five requests for a
-    /// per-minute rate that allows that many.
+    /// The burst capacity of the request rate limit. 0 selects the number of requests that the limit allows in one
+    /// second, but at least five if a per-minute limit allows that many.
     pub burst_requests: u64,
     /// The maximum number of input and output tokens combined.
     pub max_context_length: u64,
@@ -68,12 +70,14 @@ pub struct Pool {
     pub tokenizer: Tokenizer,
     /// The policy for Anthropic prompt caching, if the client does not specify any caching.
     pub cache: Cache,
-    /// Overrides for the gateway's table of request features that the model accepts, written as lines of that table.
+    /// Overrides for the model's built-in capabilities, each written as a line in the syntax of `models.toml`, e.g.
+    /// `context = 65536`.
     pub takes: Vec<String>,
     /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
     /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The field that carries the output token limit if the client did not use one.
+    /// The request field in which the output token limit is sent upstream, `max_tokens` or `max_completion_tokens`, if
+    /// the client's request used neither.
     pub max_tokens_field: MaxTokensField,
     /// The maximum duration of an upstream request. 0 selects ten minutes, and lets a stream continue for as long as
     /// events arrive.
@@ -190,7 +194,8 @@ pub enum Api {
     /// Only Chat Completions, which every compatible server supports.
     #[default]
     Chat,
-    /// Both APIs. A request for either API is sent to that API, and all other requests are sent to Chat Completions.
+    /// Both Chat Completions and the Responses API. Requests for the Responses API are sent there, and all other
+    /// requests are sent to Chat Completions.
     Both,
     /// Only the Responses API.
     Responses,
@@ -271,7 +276,7 @@ pub struct Target {
     pub resource: String,
     /// The identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role.
     pub role: String,
-    /// The geographic scope within which the deployment can forward requests.
+    /// Where the cloud deployment can process requests: anywhere, within a data zone, or only in its own region.
     pub deployment_type: DeploymentType,
     /// The provider account that owns the key, as in [`Pool::account`].
     pub account: String,
@@ -279,23 +284,25 @@ pub struct Target {
     pub upstream_model: String,
     /// The target's load balancing weight.
     pub weight: u32,
-    /// Overrides for the request features that the model accepts, as in [`Pool::takes`].
+    /// Overrides for the model's built-in capabilities at this target, e.g. `context = 65536`. See [`Pool::takes`].
     pub takes: Vec<String>,
     /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
     /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The field that carries the output token limit if the client did not use one.
+    /// The request field in which the output token limit is sent upstream, `max_tokens` or `max_completion_tokens`, if
+    /// the client's request used neither.
     pub max_tokens_field: MaxTokensField,
     /// The maximum tokens per second. A target's limits apply in addition to the pool's limits and have the same
     /// meaning.
     pub max_tokens_per_sec: u64,
     /// The maximum tokens per minute. It cannot be combined with `max_tokens_per_sec`.
     pub max_tokens_per_min: u64,
-    /// The maximum input tokens per minute, as for a pool.
+    /// The maximum input tokens per minute for this target, for providers that limit input tokens separately.
     pub max_input_tokens_per_min: u64,
-    /// The maximum output tokens per minute, as for a pool.
+    /// The maximum output tokens per minute for this target, for providers that limit output tokens separately.
     pub max_output_tokens_per_min: u64,
-    /// The percentage at which input tokens from the provider's cache count against limits, as for a pool.
+    /// The percentage at which input tokens from the provider's prompt cache count against token limits. `auto` follows
+    /// the provider's own rule.
     pub cached_input_percent: CachedInput,
     /// The maximum requests per second.
     pub max_rps: u64,
@@ -303,10 +310,11 @@ pub struct Target {
     pub max_rpm: u64,
     /// The maximum number of concurrent requests.
     pub max_concurrent: u64,
-    /// The maximum number of tokens in a burst. 0 selects four seconds' worth.
+    /// The burst capacity of the token rate limit. 0 selects the number of tokens that the limit allows in four
+    /// seconds.
     pub burst_tokens: u64,
-    /// The maximum number of requests in a burst. 0 selects one second's worth, raised to five requests for a
-    /// per-minute rate that allows that many.
+    /// The burst capacity of the request rate limit. 0 selects the number of requests that the limit allows in one
+    /// second, but at least five if a per-minute limit allows that many.
     pub burst_requests: u64,
 }
 
@@ -345,7 +353,8 @@ impl Default for Target {
 }
 
 impl Target {
-    /// Returns a pool with this target's limits, which have the same meaning in both types.
+    /// Returns a `Pool` that contains only this target's rate and concurrency limits, so that the pool's validation and
+    /// conversion code can be reused.
     pub(super) fn rates(&self) -> Pool {
         Pool {
             max_tokens_per_sec: self.max_tokens_per_sec,
@@ -366,7 +375,8 @@ impl Target {
         self.rates().limits()
     }
 
-    /// Returns the name of the ledger pool for the target's own limits, or `None` if the target has no limits.
+    /// Returns the name under which the ledger tracks this target's own limits, which is `LABEL@TARGET` with `label` as
+    /// the model name. Returns `None` if the target has no limits.
     pub fn own_pool(&self, label: &str) -> Option<String> {
         (self.limits() != PoolLimits::default()).then(|| format!("{label}@{}", self.name))
     }

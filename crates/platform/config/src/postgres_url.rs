@@ -6,7 +6,8 @@
 use sqlx::postgres::PgConnectOptions;
 use std::str::FromStr;
 
-/// The libpq parameters that sqlx does not support. A writable server is always required, regardless of the URL.
+/// The libpq URL parameters that are removed because sqlx does not support them. Ignoring `target_session_attrs` is
+/// safe, because the gateway always requires a writable server.
 const UNSUPPORTED_PARAMS: [&str; 3] = ["target_session_attrs", "load_balance_hosts", "connect_timeout"];
 
 /// Returns the connection options for each host in a URL, or `None` if the URL is invalid.

@@ -15,9 +15,10 @@ use decimal::parse_scaled;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The name of the catalog file, which error messages suggest when another file is given.
+/// The file name of LiteLLM's price catalog. Error messages suggest it when the user provides a different file.
 const NAME: &str = "model_prices_and_context_window.json";
-/// The modes that are priced by text tokens. `modes.rs` handles further modes, and all other modes are skipped.
+/// The values of the catalog's `mode` field for models that are priced by text tokens. `modes.rs` handles media, rerank
+/// and OCR models, and models with any other mode are skipped.
 const MODES: [&str; 4] = ["chat", "completion", "responses", "embedding"];
 /// The power of ten that converts USD per token to nano-USD per thousand tokens.
 const PER_1K: i32 = 12;
@@ -28,7 +29,7 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 /// A price catalog whose model entries are parsed on demand.
 pub struct Catalogue<'a> {
     models: Fields<'a>,
-    /// The entries that price one size and quality of an image model, by the model's name.
+    /// For each image model, the catalog entries that give its price for one specific size and quality.
     image_variants: BTreeMap<String, Vec<media::Variant>>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Entry {
     pub(crate) unknown: BTreeSet<String>,
 }
 
-/// The component of a rate that a catalog field sets.
+/// The token price that a catalog field sets: input, output, cache read, cache write or long-lived cache write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Input,
@@ -61,7 +62,7 @@ enum Part {
     WriteLong,
 }
 
-/// The components of a rate, each `None` if the catalog omits it.
+/// The five token prices of a rate, indexed by `Part`. A price is `None` if the catalog omits it.
 type Parts = [Option<u64>; 5];
 
 impl<'a> Catalogue<'a> {
@@ -94,7 +95,8 @@ impl<'a> Catalogue<'a> {
         self.models.keys().chain(only_variants).map(String::as_str)
     }
 
-    /// Returns the provider that the catalog lists a model under. An entry for one image size has none.
+    /// Returns the provider that the catalog lists for the model `name`. Returns `None` if the entry specifies no
+    /// provider, or if `name` is the entry for one image size instead of a model.
     pub(crate) fn provider(&self, name: &str) -> Option<String> {
         let variant = self.image_variants.get(name).map(|variants| variants[0].key.as_str());
         let fields = inner(self.models.get(name).or_else(|| self.models.get(variant?))?)?;
@@ -174,8 +176,8 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     Ok(Some(Entry { price: media::with_media(price, fields)?, unknown }))
 }
 
-/// Fills in omitted prices from `usual`. Omitted cache write prices become 0, which selects the provider's usual
-/// percentage.
+/// Returns the five token prices in `parts`, taking omitted input, output and cache read prices from the defaults in
+/// `usual`. Omitted cache write prices become 0, which selects the provider's usual percentage of the input price.
 fn complete(parts: Parts, usual: Parts) -> [u64; 5] {
     let [input, output, cached, write, write_long] = parts;
     let input = input.or(usual[0]).unwrap_or(0);
@@ -186,7 +188,8 @@ fn complete(parts: Parts, usual: Parts) -> [u64; 5] {
     [input, output.or(usual[1]).unwrap_or(0), cached, write.unwrap_or(0), write_long.unwrap_or(0)]
 }
 
-/// Returns the rate to which a field belongs, and the component that the field sets.
+/// Parses the name of a catalog price field into `((service tier, prompt length threshold), price component)`. Returns
+/// `None` if the field is not a supported token price.
 fn rate_field(name: &str) -> Option<((ServiceClass, u64), Part)> {
     const BASES: [(&str, Part); 5] = [
         ("input_cost_per_token_cache_hit", Part::Cached),
@@ -298,7 +301,8 @@ fn text(fields: &Fields<'_>, name: &str) -> Option<String> {
     serde_json::from_str(fields.get(name)?.get()).ok()
 }
 
-/// Reads a number, which may be quoted.
+/// Reads the field `name` as a decimal number, which can be quoted, and multiplies it by ten to the power of `shift`.
+/// Returns `Ok(None)` if the field is missing or null.
 fn number(fields: &Fields<'_>, name: &str, shift: i32) -> Result<Option<u64>, String> {
     let Some(value) = fields.get(name).map(|value| value.get()).filter(|value| *value != "null") else {
         return Ok(None);

@@ -27,8 +27,8 @@ pub struct Price {
     /// The price of a thousand input tokens read from the provider's cache, in nano-USD. 0 means the regular input
     /// price.
     pub cached_input_nano_usd_per_1k: u64,
-    /// The price of a thousand tokens written to the provider's cache for minutes, in nano-USD. 0 means the provider's
-    /// usual rate.
+    /// The price of a thousand tokens written to the provider's short-lived prompt cache, which lasts minutes, in
+    /// nano-USD. 0 means the provider's usual rate.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_write_nano_usd_per_1k: u64,
     /// The price of a thousand tokens written to the provider's cache for an hour or longer, in nano-USD. 0 means the
@@ -117,7 +117,8 @@ impl Price {
         Self { free: true, ..Self::default() }
     }
 
-    /// Creates a price from the standard prices, in the order of [`Rate`]'s fields, and additional rates.
+    /// Creates a price from the standard token prices and the `rates` for other tiers and long prompts.
+    /// `nano_usd_per_1k` is `[input, output, cached input, cache write, one-hour cache write]`.
     pub fn new(nano_usd_per_1k: [u64; 5], rates: Arc<[Rate]>) -> Self {
         let [input, output, cached, write, write_1h] = nano_usd_per_1k;
         Self {
@@ -161,7 +162,8 @@ impl Price {
         OPTIONAL_PRICES.iter().any(|field| which(field) && field.get(self).is_some_and(|price| price > 0))
     }
 
-    /// Returns whether this price covers a unit that makes text token prices optional, such as images or minutes.
+    /// Returns whether the model has a price for something other than text, such as images or minutes of audio, and
+    /// therefore needs no text token prices.
     pub fn replaces_text_prices(&self) -> bool {
         !self.images.is_empty() || OPTIONAL_PRICES.iter().any(|field| field.replaces_text && field.get(self).is_some())
     }
@@ -197,7 +199,8 @@ impl Price {
         }
     }
 
-    /// Returns the price of a thousand input tokens of a modality, if it has its own.
+    /// Returns the price of a thousand audio, image or video input tokens, in nano-USD. Returns `None` for text, or if
+    /// the modality has no separate price.
     pub fn media_input(&self, modality: Modality) -> Option<u64> {
         match modality {
             Modality::Text => None,
@@ -207,7 +210,8 @@ impl Price {
         }
     }
 
-    /// Returns the price of a thousand output tokens of a modality, if it has its own.
+    /// Returns the price of a thousand audio, image or video output tokens, in nano-USD. Returns `None` for text, or if
+    /// the modality has no separate price.
     pub fn media_output(&self, modality: Modality) -> Option<u64> {
         let own = match modality {
             Modality::Text => return None,
@@ -218,8 +222,8 @@ impl Price {
         own.or(self.media_output_nano_usd_per_1k)
     }
 
-    /// Returns this price with text tokens at the audio price where that is higher, for tokens that can turn out to be
-    /// either.
+    /// Returns a copy in which the text token prices are raised to the audio token prices if those are higher. Use it
+    /// when it is not yet known whether tokens will be text or audio.
     #[must_use]
     pub fn with_max_modality_price(&self) -> Self {
         Self {
@@ -234,7 +238,8 @@ impl Price {
         self.free
     }
 
-    /// Treats this price as explicitly set, and marks it as free if all its prices are 0.
+    /// Marks the model as explicitly free if all of its prices are 0. Without this flag, prices of 0 mean that the
+    /// price is unknown.
     pub fn or_free(self) -> Self {
         Self { free: !self.is_known() || self.free, ..self }
     }
@@ -267,7 +272,8 @@ impl Price {
         Rate::new(ServiceClass::Standard, 0, prices)
     }
 
-    /// Returns the rate for a prompt length and service tier, and whether the rate belongs to that tier.
+    /// Returns the token prices for a prompt of `prompt` tokens in the service tier `class`. The flag is `false` if
+    /// that tier has no price for such a prompt, in which case the standard tier's prices are returned.
     ///
     /// A prompt above a threshold is charged that threshold's rate for all its tokens. See
     /// <https://platform.claude.com/docs/en/models/haiku-5-5/overview> and

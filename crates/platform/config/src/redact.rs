@@ -16,7 +16,8 @@ pub const HIDDEN: &str = "(hidden)";
 /// Query parameters that select an API or a deployment and never authenticate.
 const PUBLIC_PARAMETERS: [&str; 7] = ["api-version", "api_version", "alt", "deployment", "location", "model", "region"];
 
-/// The minimum length of a secret that is removed from a provider's text. Shorter values can be ordinary words.
+/// The minimum length for a secret to be redacted from a provider's messages. Shorter values are left alone, because
+/// they could match ordinary words.
 const SECRET_BYTES_MIN: usize = 8;
 
 /// One part of a URL that can be a secret.
@@ -91,7 +92,8 @@ fn urls_in(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Returns the displayable form of a text setting, given the setting's name.
+/// Returns the value of the setting `name` with secrets redacted. Literal API keys are hidden entirely, and secrets
+/// inside URLs are replaced.
 pub fn setting(name: &str, value: &str) -> String {
     let is_reference = ["secret:", "env:", "file:"].iter().any(|source| value.starts_with(source));
     match name {
@@ -103,7 +105,7 @@ pub fn setting(name: &str, value: &str) -> String {
     }
 }
 
-/// Returns a JSON document with [`setting`] applied to every string in it.
+/// Returns `document` with secrets redacted from every string, by applying [`setting`] with the string's field name.
 pub fn json(mut document: Value) -> Value {
     redact_member("", &mut document);
     document
@@ -118,7 +120,8 @@ fn redact_member(name: &str, value: &mut Value) {
     }
 }
 
-/// Describes each secret that was redacted from the URLs in a setting. The list is empty for a setting that is complete.
+/// Returns a description of each part of the URLs in `value` that is a redaction placeholder, e.g. "the user name and
+/// password". An empty list means that nothing was redacted.
 pub fn missing_secrets(value: &str) -> Vec<String> {
     let mut missing = Vec::new();
     for url in urls_in(value).into_iter().map(|range| &value[range]) {
@@ -133,12 +136,15 @@ pub fn missing_secrets(value: &str) -> Vec<String> {
     missing
 }
 
-/// The secrets that one upstream request carried, in each spelling that the provider might repeat. The type has no `Debug`.
+/// The secrets that were sent in one upstream request, kept so that they can be redacted if the provider echoes them.
+/// Each is stored in every encoding that might appear. The type does not implement `Debug`, to keep the secrets out of
+/// logs.
 #[derive(Default)]
 pub struct SentSecrets(Vec<String>);
 
 impl SentSecrets {
-    /// Collects an API key or token, which can be empty, and the secrets in a base URL.
+    /// Collects the secrets of an upstream request: the API key or token in `key`, which can be empty, and the secret
+    /// parts of the URL `base`.
     pub fn new(key: &[u8], base: &Url) -> Self {
         let mut secrets = vec![String::from_utf8_lossy(key).into_owned()];
         secrets.extend(secret_parts(base.as_str()).into_iter().map(|part| base.as_str()[part.range].to_owned()));
@@ -154,7 +160,7 @@ impl SentSecrets {
         Self(secrets)
     }
 
-    /// Returns each spelling, longest first.
+    /// Returns every secret in each of its encodings, longest first.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }

@@ -40,8 +40,8 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// Extracts the TLS file paths from a URL. Other parameters are allowed, except for any that would disable
-    /// certificate verification.
+    /// Extracts the TLS file paths from a URL's query parameters. Returns `None` if the URL disables certificate
+    /// verification, or has only one of the client certificate and its key. Other parameters are ignored.
     fn from_url(url: &Url) -> Option<Self> {
         let parameter =
             |key: &str| url.query_pairs().find(|(name, _)| name == key).map(|(_, value)| value.into_owned());

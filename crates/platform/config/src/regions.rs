@@ -80,8 +80,9 @@ impl Location {
         &self.region
     }
 
-    /// Returns the regions and areas in which a request for this upstream model name stays, smallest first. Returns
-    /// nothing if the request can go anywhere or the location is unknown.
+    /// Returns the region and the wider geographic area (e.g. `eu`) within which requests for the upstream model
+    /// `model` are guaranteed to be processed, smallest first. The iterator is empty if requests can go anywhere or the
+    /// location is unknown.
     pub fn processing_regions(&self, model: &str) -> impl Iterator<Item = &str> {
         let region = self.region.as_str();
         let area = area_for_region(&self.region);
@@ -162,8 +163,8 @@ fn inference_profile(model: &str) -> Option<&str> {
     name.split_once('.').map(|(first, _)| first).filter(|first| PROFILES.contains(first))
 }
 
-/// Returns whether a name has the form `VENDOR.MODEL`. This excludes ARNs, which can refer to any profile, and profiles
-/// that are newer than this build.
+/// Returns whether a Bedrock model name has the plain form `VENDOR.MODEL`, without an inference profile. Returns
+/// `false` for ARNs, which can refer to any profile, and for names with a profile prefix that this build does not know.
 fn is_plain_model(model: &str) -> bool {
     let mut parts = model.split('.');
     let is_vendor = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphanumeric());

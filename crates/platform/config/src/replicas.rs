@@ -33,9 +33,11 @@ pub struct Replicas {
     pub kv_percent: u8,
     /// The rate at which a replica processes uncached input tokens.
     pub prompt_tokens_per_sec: u64,
-    /// The target for the maximum time that a request waits.
+    /// The target for the maximum time that a request waits in the queue, in milliseconds. It is used to calculate the
+    /// desired number of replicas.
     pub wait_aim_ms: u64,
-    /// The time for which a replica still counts toward the desired replicas after it was last needed.
+    /// The scale-down delay, in milliseconds. A replica still counts toward the desired number of replicas for this
+    /// long after it was last needed.
     pub keep_ms: u64,
 }
 
@@ -93,8 +95,9 @@ impl Replicas {
         self.service.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))
     }
 
-    /// Returns the first setting that makes the node run a command or read a file and that differs from the
-    /// configuration file. Such settings must not be changed through the API.
+    /// Returns the name of the first protected setting that differs from `in_file`, the settings in the configuration
+    /// file. Protected settings make the node run a command or read a file, so they must not be changed through the
+    /// API.
     pub(super) fn changed_protected_field(&self, in_file: &Self) -> Option<&'static str> {
         [
             ("command", &self.command, &in_file.command),

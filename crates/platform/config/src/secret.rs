@@ -34,7 +34,8 @@ pub enum SecretError {
     /// The file is empty.
     #[error("secret file `{0}` is empty")]
     EmptyFile(String),
-    /// The value refers to a variable in the syntax of other gateways or shells.
+    /// The value refers to an environment variable in an unsupported syntax, such as `${NAME}` or `os.environ/NAME`.
+    /// The field is the equivalent `env:NAME` form.
     #[error("uses an unsupported syntax; write `{0}` instead")]
     Foreign(String),
     /// The command did not produce a secret.
@@ -75,8 +76,8 @@ impl Secret {
         ["env:", "file:", COMMAND].iter().any(|source| text.starts_with(source))
     }
 
-    /// Allows the command in this value to run, if the value has one. Call this only for the node's own configuration,
-    /// never for values received over HTTP.
+    /// If `text` is a `command:` secret, adds its command to the allowlist of commands that can be run. Call this only
+    /// for the node's own configuration, never for values received over HTTP.
     pub fn allow_command(text: &str) {
         text.strip_prefix(COMMAND).into_iter().for_each(secret_command::allow);
     }

@@ -10,12 +10,12 @@ use std::time::Duration;
 /// The time for which a result is reused. It is short so that a rotated key file takes effect promptly.
 const TTL: Duration = Duration::from_secs(1);
 
-/// The latest result of a source and the time at which it expires. The lock is held while the source is read.
+/// The cache entry of one secret source, as `(expiry time, latest result)`. The lock is held while the source is read.
 type Slot = tokio::sync::Mutex<Option<(Duration, Result<String, SecretError>)>>;
 
 static SLOTS: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
-/// Returns the secret at `source`.
+/// Returns the secret from a `file:` or `command:` source without blocking the async thread. A recent result is reused.
 pub(super) async fn fetch(source: &str) -> Result<String, SecretError> {
     let mut slot = slot(source).lock_owned().await;
     if let Some((_, result)) = slot.as_ref().filter(|(expires, _)| boot() < *expires) {

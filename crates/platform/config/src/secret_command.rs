@@ -23,7 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The latest result of a command and the time at which it expires. The lock is held while the command runs.
 type Slot = Mutex<Option<(Duration, Result<String, String>)>>;
 
-/// Commands that the configuration names. Each has its own lock, so that a slow one does not delay the others.
+/// The commands from the node's configuration that are allowed to run, each with its cached result. Each has its own
+/// lock, so that a slow command does not delay the others.
 static ALLOWED_COMMANDS: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
 /// Adds a command to the set of commands that are allowed to run.

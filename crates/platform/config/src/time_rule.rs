@@ -18,14 +18,17 @@ pub struct TimeRule {
     pub to: String,
     /// The time zone of these times. If it is empty, the time zone of quotas is used.
     pub time_zone: String,
-    /// The settings that the rule applies. Each entry has an `of` field and named values.
+    /// The settings that the schedule applies while it is active. In each entry, `of` identifies the object to change,
+    /// and the other fields are its new values.
     pub set: Vec<TimedSetting>,
 }
 
-/// The values that a rule sets on one object. `of` identifies the object, and every other field is a value.
+/// The settings that a schedule applies to one object, such as a model or a team. The key `of` identifies the object,
+/// and every other key is a setting with its new value.
 pub type TimedSetting = BTreeMap<String, Value>;
 
-/// Builds a pool's limits from values that are named as in the pool's configuration table.
+/// Builds a pool's limits from `values`, whose keys are the limit settings of a model's configuration, such as
+/// `max_rpm`.
 ///
 /// # Errors
 /// Returns the name of the invalid setting and a message if the values are inconsistent.

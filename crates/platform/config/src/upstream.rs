@@ -30,14 +30,14 @@ pub struct Upstream {
     pub retry_backoff_ms: u64,
     /// The upper bound of the retry backoff.
     pub retry_backoff_ms_max: u64,
-    /// The retry budget over time, as a percentage of a pool's requests.
+    /// The maximum number of retries over time, as a percentage of a model's requests.
     pub retry_budget_percent: u32,
     /// The maximum size of a non-streaming response.
     pub max_response_bytes: usize,
     /// The maximum size of a single stream event.
     pub max_event_bytes: usize,
-    /// The time for which a permit stays held after a request is canceled, unless the upstream confirms the close
-    /// earlier.
+    /// How long a canceled request still counts against concurrency limits, in milliseconds. The permit is released
+    /// earlier if the upstream confirms that the connection is closed.
     pub cancel_grace_ms: u64,
     /// The maximum number of idle connections per host.
     pub pool_idle_connections: usize,

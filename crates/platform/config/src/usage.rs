@@ -12,10 +12,11 @@ pub struct Usage {
     pub retention_days: u64,
     /// The number of days for which the usage totals behind reports are kept. 0 keeps them permanently.
     pub sums_retention_days: u64,
-    /// The amount of the journal that is kept after it has been shipped, in case the database is restored to an older
-    /// state.
+    /// How much of the local usage journal is kept after it has been written to the database, in megabytes. These
+    /// records are needed if the database is restored to an older state.
     pub journal_keep_mb: u64,
-    /// The number of days for which the decision record of each request is kept. 0 disables decision records.
+    /// The number of days for which each request's decision record, which explains how the gateway handled the request,
+    /// is kept. 0 disables decision records.
     pub decisions_days: u64,
     /// The maximum size of the decision records in the database. Beyond this size, the oldest records are deleted.
     pub decisions_max_mb: u64,

@@ -71,8 +71,9 @@ fn lacks_key(target: &Target) -> Option<&'static str> {
     (url.host_str() == Some(vendor.host.0) && target.api_key.is_empty()).then_some(vendor.key_variable)
 }
 
-/// Returns whether a base URL probably lacks the API version. Such a URL ends at the host, or at the point where
-/// Anthropic's SDK would append the version.
+/// Returns whether a target's base URL probably lacks an API version such as `/v1`. For providers whose SDK appends the
+/// version itself, such as Anthropic, this is any URL that does not end in a version. For other providers, it is a URL
+/// with no path or query.
 fn lacks_version(target: &Target) -> bool {
     let Ok(url) = reqwest::Url::parse(&target.base_url) else { return false };
     let last = url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default();

@@ -51,19 +51,20 @@ impl Job {
         Self { database: DatabaseUse::Waits, ..self }
     }
 
-    /// Keeps the job running while the database is down. Those failures are counted, but `doctor` reports the outage
-    /// instead.
+    /// Marks the job as using the database, but keeps running it during a database outage. Its failures during the
+    /// outage are counted but not reported, because `gateway doctor` reports the outage itself.
     pub const fn uses_database(self) -> Self {
         Self { database: DatabaseUse::KeepsTrying, ..self }
     }
 
-    /// Only counts the job's failures, because they already have a more specific log message or `doctor` finding.
+    /// Disables logging and reporting of the job's failures, for jobs that already produce a more specific log message
+    /// or `gateway doctor` issue. The failures are still counted.
     pub const fn reported_elsewhere(self) -> Self {
         Self { is_reported_elsewhere: true, ..self }
     }
 
-    /// Keeps the job running after [`Jobs::stop`](crate::Jobs::stop), because the leadership transfer that follows
-    /// needs it.
+    /// Keeps the job running after [`Jobs::stop`](crate::Jobs::stop), for jobs that are needed by the Raft leadership
+    /// transfer later in the shutdown.
     pub const fn outlives_stores(self) -> Self {
         Self { outlives_stores: true, ..self }
     }
@@ -74,7 +75,7 @@ impl Job {
 #[must_use]
 pub struct Schedule {
     pub(crate) first: Duration,
-    /// The pause after a successful run. Without one, the job completes with its first success.
+    /// The pause after a successful run. If `None`, the job stops after its first successful run.
     pub(crate) interval: Option<Duration>,
     pub(crate) retry: Backoff,
     pub(crate) has_final_run: bool,

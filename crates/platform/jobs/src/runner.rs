@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 /// The pause before a job that panicked is restarted.
 const RESTART_BACKOFF: Backoff = Backoff { first: Duration::from_millis(250), max: Duration::from_secs(30) };
 
-/// A loop that ran for this long before it panicked restarts with the shortest pause again.
+/// If a supervised job runs for at least this long before it panics, its restart backoff resets to the shortest delay.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// The longest time between two checks of whether a postponed job may run.
@@ -105,8 +105,8 @@ impl Jobs {
         self.start(job, None, Box::new(SupervisedWork(state, run)))
     }
 
-    /// Runs a task that must not be restarted. Its panic completes [`Jobs::fatal`], and [`Jobs::stop`] does not cancel
-    /// it.
+    /// Spawns a task that must not be restarted after a panic. If it panics, [`Jobs::fatal`] returns so that the node
+    /// can exit. [`Jobs::stop`] does not cancel the task.
     pub fn critical(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         self.start_critical(name, Box::pin(task))
     }

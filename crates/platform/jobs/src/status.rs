@@ -11,7 +11,8 @@ use std::time::Duration;
 /// The shortest time between two log messages about the same failure streak.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A streak is persistent after this many failures, if it has also lasted for [`PERSISTENT_AFTER`].
+/// The number of consecutive failures after which a job is reported as failing, provided that the failures have also
+/// lasted for [`PERSISTENT_AFTER`].
 const PERSISTENT_FAILURES: u64 = 3;
 const PERSISTENT_AFTER: Duration = Duration::from_secs(3);
 
@@ -32,7 +33,8 @@ pub struct JobStatus {
     pub panics: u64,
     /// The time since the latest panic.
     pub since_panic: Option<Duration>,
-    /// The oldest persistent failure streak of an instance.
+    /// The longest-running series of consecutive failures among the job's instances. `None` if no instance has been
+    /// failing for long enough to be reported.
     pub failing: Option<FailureStreak>,
     /// The duration of the longest scheduled run in progress.
     pub running_for: Option<Duration>,
@@ -66,7 +68,8 @@ struct Record {
     failures: u64,
     panics: u64,
     panicked_at: Option<Duration>,
-    /// Streaks are kept per instance, so that the success of one instance does not hide the failure of another.
+    /// The state of each running instance of the job, by instance ID. Failures are tracked per instance, so that the
+    /// success of one instance does not hide the failure of another.
     instances: BTreeMap<u64, Instance>,
     next_instance: u64,
 }
@@ -135,7 +138,8 @@ impl fmt::Debug for Reporter {
 }
 
 impl Reporter {
-    /// Returns whether the job's conditions are met. If they are not, the run is recorded as skipped.
+    /// Returns whether the job can run now. It cannot if it is leader-only and this node is not the leader, or if it
+    /// needs the database and the database is down. In those cases, the run is recorded as skipped.
     pub fn may_run(&self) -> bool {
         let lacks_leadership =
             self.job.is_leader_only && !self.registry.is_leader.get().is_some_and(|is_leader| is_leader());
@@ -190,7 +194,8 @@ impl Reporter {
         }
     }
 
-    /// Records that this node has no work to retry. This clears the failure streak, and does not count as a success.
+    /// Records that a run was skipped, e.g. because this node has no work left to retry. This resets the count of
+    /// consecutive failures, but does not count as a success.
     pub fn skip(&self) {
         self.with_instance(|instance| instance.streak = None);
     }

@@ -45,8 +45,8 @@ pub struct SupplierClient {
 }
 
 impl SupplierClient {
-    /// Creates a client for a program other than the gateway. If `is_private` is set, suppliers on private networks are
-    /// allowed.
+    /// Creates a client for calling marketplace suppliers from a program other than the gateway. If `is_private` is
+    /// set, suppliers on private networks are also allowed.
     ///
     /// # Errors
     /// Returns an error if the HTTP client cannot be built.

@@ -33,7 +33,8 @@ pub type DbFuture<'a, T> = BoxFuture<'a, Result<T, sqlx::Error>>;
 
 const COLUMNS: &str = "id, owner, key_id, dialect, session_id, model, input_file, created_at, terms, progress";
 
-/// The maximum number of connections that batches use concurrently. The rest remain for usage records and operators.
+/// The maximum number of database connections that batch processing uses concurrently. The limit leaves connections
+/// free for writing usage records and for admin requests.
 const CONNECTIONS: usize = 2;
 
 /// The pagination parameters of a list query.
@@ -48,7 +49,8 @@ pub struct Page {
 }
 
 impl Page {
-    /// Completes `query` with the pagination clauses. `$1` is bound to the start of the page and `$2` to its length.
+    /// Appends the cursor condition, ordering and limit to `query`, which must end in `WHERE` or `AND`. Binds `$1` to
+    /// the ID after which the page starts, and `$2` to the page size.
     fn paginate(self, query: &str) -> Query {
         let (beyond, order, first) = if self.is_ascending { (">", "ASC", [0; 16]) } else { ("<", "DESC", [255; 16]) };
         let text = format!("{query} id {beyond} $1 ORDER BY id {order} LIMIT $2");
@@ -56,7 +58,7 @@ impl Page {
     }
 }
 
-/// The store for batches, backed by the key database. Operations fail without waiting while the database is down.
+/// The store for batches, in the same database as the API keys. Operations fail immediately while the database is down.
 /// Clones share the store.
 #[derive(Clone, Debug)]
 pub struct BatchStore {
@@ -138,7 +140,8 @@ impl BatchStore {
         Box::pin(async move { Ok(self.fetch_all(query, |row| row.unsigned("batches")).await?.pop().unwrap_or(0)) })
     }
 
-    /// Returns up to `limit` open batches, with at most `per_key` for each key. Every key's oldest batch is selected before any key's second.
+    /// Returns up to `limit` unfinished batches to process next, with at most `per_key` for each API key. For fairness,
+    /// every key's oldest batch is selected before any key's second batch.
     pub fn next_batches(&self, per_key: u64, limit: u64) -> DbFuture<'_, Vec<Batch>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batches WHERE id IN (SELECT id FROM (SELECT id, \
@@ -151,7 +154,8 @@ impl BatchStore {
         })
     }
 
-    /// Returns up to `limit` open batches whose IDs follow `after`, and the position of the next page if there may be one.
+    /// Returns a page of up to `limit` unfinished batches with IDs above `after`. The second value is the `after`
+    /// cursor for the next page, or `None` if this is the last page.
     pub fn open_batches(&self, after: Id, limit: u64) -> DbFuture<'_, (Vec<Batch>, Option<Id>)> {
         let text = format!("SELECT {COLUMNS} FROM batches WHERE kept_until IS NULL AND id > $1 ORDER BY id LIMIT $2");
         let query = dynamic_sql(text).bind(after).bind(limit);
@@ -176,8 +180,8 @@ impl BatchStore {
         })
     }
 
-    /// Ends a batch and makes its result files available to the owner. Returns `false` if another node ended the batch
-    /// first.
+    /// Marks a batch as ended and makes its result files available to the owner. `files` is `[output file, error
+    /// file]`. Returns `false` if another node ended the batch first.
     pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> DbFuture<'a, bool> {
         self.with_database(move |database| async move {
             let locked = lock(database, id).await?.filter(|(_, batch)| batch.progress.ended_at.is_none());
@@ -232,7 +236,8 @@ fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("what is kept of a batch is plain structs")
 }
 
-/// Reads a batch's ID, and the batch unless this node cannot decrypt or parse it. Such a batch is left to the other nodes.
+/// Parses a row into `(batch ID, batch)`. The batch is `None` if this node cannot decrypt or parse it, so that it is
+/// skipped and left to the other nodes.
 fn read_if_readable(row: &Row) -> Result<(Id, Option<Batch>), sqlx::Error> {
     let batch = read_batch(row).inspect_err(|cause| tracing::error!(%cause, "failed to read a batch"));
     Ok((row.bytes("id")?, batch.ok()))

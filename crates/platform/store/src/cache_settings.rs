@@ -18,7 +18,7 @@ pub struct TenantCacheSettings {
     /// The models whose responses are cached.
     pub models: ModelPatterns,
     /// The wall-clock time at which the cache was enabled or last cleared, in microseconds. It is part of every cache
-    /// key.
+    /// key, so changing it invalidates all cached responses.
     pub reset_at: u64,
 }
 

@@ -17,15 +17,18 @@ pub const DEPTH_MAX: usize = 2_000;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 /// The maximum number of rows that one statement deletes.
 const DELETE_BATCH_SIZE: u64 = 1_000;
-/// The size of a row and its index entries, excluding the two text columns.
+/// The estimated storage overhead of one stored response, in bytes. It covers the row and its index entries, but not
+/// the `input` and `response` text.
 const ROW_BYTES: u64 = 300;
-/// The delay before size changes are written to the database. They are batched because many responses share one row.
+/// How long changes to the storage usage totals are buffered before they are written to the database. Buffering avoids
+/// contention, because many responses update the same totals row.
 const FLUSH_DELAY: Duration = Duration::from_secs(10);
 /// The number of rows that one query examines to free space. `EVICTION_PAGES_MAX` limits the number of such queries.
 const EVICTION_PAGE_SIZE: u64 = 100;
 const EVICTION_PAGES_MAX: usize = 20;
 
-/// The store for responses, backed by the key database. Operations fail without waiting while the database is down.
+/// The store for Responses API responses, in the same database as the API keys. Operations fail immediately while the
+/// database is down.
 #[derive(Clone, Debug)]
 pub struct Conversations {
     identity: Identity,
@@ -223,7 +226,8 @@ fn conversation_query(key_id: [u8; 16], id: &str) -> Query {
     .bind(DEPTH_MAX as u64)
 }
 
-/// Returns the hour of the key's earliest counted response, or 0 if no key is given.
+/// Returns the hour, counted from the Unix epoch, at which to start searching for a key's oldest stored responses.
+/// Returns 0 if `key_filter` is `None`.
 async fn first_hour(database: &Database, key_filter: Option<Owner>) -> Result<u64, sqlx::Error> {
     let Some(owner) = key_filter else { return Ok(0) };
     // Sizes that are not in the database yet belong to very recent responses.
@@ -235,7 +239,8 @@ async fn first_hour(database: &Database, key_filter: Option<Owner>) -> Result<u6
         .map_or(Ok(last), |row| Ok(row.unsigned("hour")?.min(last)))
 }
 
-/// Builds the query for the next page of responses in order of creation.
+/// Builds the query for the next page of eviction candidates, which are the oldest responses after the cursor
+/// `(created_at, id)`. `key_filter` restricts the query to one API key.
 fn oldest_query(key_filter: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
     let query = match key_filter {
         Some(_) => {

@@ -21,7 +21,8 @@ use gateway_config::calendar::Calendar;
 use plan::{Call, RepricedCall};
 use std::collections::{BTreeMap, HashMap};
 
-/// A function that returns the other names of a requested model.
+/// A function that maps a requested model name to the other names under which the model's price can be set, such as the
+/// target of an alias.
 pub type OtherNames<'a> = &'a (dyn Fn(&str) -> PriceNames + Sync);
 
 /// The names, other than the requested name, under which a model's price may be set.
@@ -36,16 +37,18 @@ pub struct PriceNames {
 }
 
 impl PriceNames {
-    /// Returns the names to use for a model that is no longer served.
+    /// Returns the price lookup names for a model that is no longer configured. `model` itself is used as both the
+    /// resolved name and the upstream name.
     pub fn unknown(model: &str) -> Self {
         Self { resolved_model: model.to_owned(), upstream_model: model.to_owned(), has_target_prices: true }
     }
 }
 
-/// The changes that a correction makes.
+/// The effect of a backdated price correction on monthly costs and on budgets.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// The cost changes, keyed by the month of the requests and the month in which the change is recorded.
+    /// The cost changes, keyed by `(month of the requests, month in which the change is recorded)`. The two months
+    /// differ if the month of the requests is already closed.
     pub months: BTreeMap<(String, String), MonthChange>,
     /// The amount added to the spend of each budget window.
     pub budgets: BTreeMap<BudgetWindow, i64>,
@@ -57,7 +60,7 @@ pub struct Corrector<'a> {
     pub identity: &'a Identity,
     /// The calendar that defines quota windows.
     pub calendar: &'a Calendar,
-    /// The price history as it is currently set.
+    /// All known prices of all models, with the times at which they took effect.
     pub prices: PriceHistory,
     /// The function that returns the names under which a request's price is looked up.
     pub other_names: OtherNames<'a>,
@@ -66,7 +69,7 @@ pub struct Corrector<'a> {
 /// One pass over the requests that a correction affects.
 struct Pass<'a> {
     correction: Correction,
-    /// The price history with the correction and without it.
+    /// The two price histories to compare, as `[with the correction, without the correction]`.
     prices: [PriceHistory; 2],
     names: HashMap<String, PriceNames>,
     budgets: Budgets<'a>,
@@ -92,8 +95,9 @@ impl<'a> Corrector<'a> {
         }
     }
 
-    /// Runs a correction to the end of its current pass. Stops early on a concurrent change, and the next attempt
-    /// resumes at the same position.
+    /// Applies a backdated price correction to past requests, page by page, until the current scan of the usage records
+    /// is complete. Stops early if it conflicts with a concurrent change, and the next call resumes at the same
+    /// position.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -128,8 +132,8 @@ impl<'a> Corrector<'a> {
 }
 
 impl Pass<'_> {
-    /// The time for which the old price may still be used. Nodes receive a new price within seconds, but a request may
-    /// have been queued for minutes with the old price.
+    /// How long after a price correction new requests can still be charged the old price, in microseconds. Nodes
+    /// receive a new price within seconds, but a request can be queued for minutes with the old price.
     const PROPAGATION_US: u64 = 900_000_000;
 
     /// Returns the requested model names that resolve to the corrected model.

@@ -2,12 +2,14 @@
 //!
 //! No key can therefore use all of the space. A single key gets half, and space remains for the next key.
 
-/// Returns the space reserved for new keys. The oldest entries of any key are evicted before this space is used.
+/// Returns the part of a storage `capacity` that is kept free for API keys that have not stored anything yet, which is
+/// one tenth. The oldest entries of any key are evicted before this space is used.
 pub fn reserve(capacity: u64) -> u64 {
     capacity / 10
 }
 
-/// Returns the bytes of its own data that a key must free for a new entry, or `None` if the entry cannot fit.
+/// Returns how many bytes of its own data an API key must evict to store a new entry of `size` bytes, or `None` if the
+/// entry cannot fit. `held` is the key's current usage, and `total` is the usage of all keys.
 pub fn bytes_to_free(held: u64, total: u64, size: u64, capacity: u64) -> Option<u64> {
     // Each freed byte also increases the free space, so freeing half of the excess is enough.
     let by_share = (held + total + 2 * size).saturating_sub(capacity).div_ceil(2);

@@ -24,7 +24,8 @@ use std::time::Duration;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which cached prices are trusted if the database reports no change.
 const CACHE_TTL_US: u64 = 300_000_000;
-/// The maximum time that startup waits for the prices. The measured distance to the database is added.
+/// The maximum time that startup waits to load prices from the database. It is extended based on the measured
+/// round-trip time.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of unpriced models that the log warning lists.
 const LOGGED_MODELS_MAX: usize = 10;
@@ -49,17 +50,19 @@ pub struct PriceBook {
 #[derive(Debug, Default)]
 struct ServedModels {
     models: Vec<ServedModel>,
-    /// The models that the gateway serves without a provider. They are free unless a price is set.
+    /// The models that the gateway serves itself, through loopback targets instead of a provider. They are free unless
+    /// a price is set.
     built_in: HashSet<String>,
 }
 
-/// The state of the database when the prices were last read.
+/// What was known at the last read of the prices from the database. It is used to skip a reload if nothing has changed.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastRead {
-    /// The latest change number at the start of each of the last two reads. A change gets its number before it commits,
-    /// so a single read can miss it.
+    /// The database's latest change number at the start of each of the last two reads, older first. A change can commit
+    /// late and be missed by one read, so a reload is skipped only if both numbers are still current.
     changes: [Option<u64>; 2],
-    /// The time until which the prices are valid if nothing changes. A scheduled price may start at this time.
+    /// The time at which the prices must be reloaded even if the database has not changed. It is the end of the cache
+    /// TTL or the start of the next scheduled price, whichever is earlier.
     until: u64,
 }
 
@@ -177,7 +180,8 @@ impl PriceBook {
         self.update_metrics();
     }
 
-    /// Returns the served models that have no price. A pattern counts as priced if any matching name has a price.
+    /// Returns the names of the served models that have no price. A wildcard model counts as priced if any name that
+    /// matches it has a price.
     pub fn unpriced_models(&self) -> Vec<String> {
         let uses_list_prices = self.uses_list_prices();
         let unpriced =
@@ -185,7 +189,8 @@ impl PriceBook {
         unpriced.map(|served| served.model).collect()
     }
 
-    /// Returns the models that have neither an explicit nor an imported price.
+    /// Returns the served models that have no configured, manually set or imported price. Built-in list prices are not
+    /// considered.
     pub fn without_own_price(&self) -> Vec<ServedModel> {
         let stored = self.stored_prices();
         let of_configuration = self.configured.iter().filter(|(model, _)| !stored.contains_key(*model));
@@ -243,7 +248,8 @@ impl Prices for PriceBook {
     }
 }
 
-/// Returns the path of the empty file that exists while list prices are enabled, for a start without the database.
+/// Returns the path of an empty marker file that exists while the built-in list prices are enabled. It lets a node
+/// restore the setting when it starts without the database.
 fn list_marker(prices_file: &Path) -> PathBuf {
     prices_file.with_file_name("list-prices-enabled")
 }

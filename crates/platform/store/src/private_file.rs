@@ -5,7 +5,8 @@ use gateway_config::encryption;
 use std::io;
 use std::path::Path;
 
-/// Returns the context to which a file's encryption is bound: the file name without its directory.
+/// Returns the file name of `path`, without its directory. The name is used as the encryption context, so that the
+/// content cannot be decrypted under another file name.
 fn encryption_context(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }

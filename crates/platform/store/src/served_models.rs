@@ -16,7 +16,7 @@ pub struct ServedModel {
     pub upstreams: Vec<UpstreamModel>,
 }
 
-/// A model at an upstream.
+/// A model as one upstream provider serves it, with the details that are needed to look up its price.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UpstreamModel {
     /// The model name at the upstream, or `None` if the requested name is passed through.
@@ -25,10 +25,11 @@ pub struct UpstreamModel {
     pub host: String,
     /// The API format of the upstream.
     pub dialect: Dialect,
-    /// The name `MODEL@TARGET`, if this target may have a different price from the model's other targets.
+    /// The name `MODEL@TARGET` under which a price can be set for this target alone. `None` unless the target's price
+    /// may differ from the prices of the model's other targets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priced_as: Option<String>,
-    /// The names that a catalog may use for the model in its cloud and region, best match first.
+    /// The names under which a price catalog may list this model for its cloud provider and region, best match first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_catalogue: Vec<String>,
     /// The provider whose list prices can apply.
@@ -86,7 +87,8 @@ impl ServedModel {
         config.pools().filter(|(label, pool)| is_built_in(label, pool)).map(|(label, _)| label.to_owned()).collect()
     }
 
-    /// Returns the list price at each upstream. For a pattern, the price depends on the requested name, so there is none.
+    /// Returns each upstream of the model with its built-in list price, if there is one. A wildcard model has none,
+    /// because its price depends on the requested name.
     pub fn list_prices(&self) -> impl Iterator<Item = (&UpstreamModel, Option<&'static Price>)> {
         self.upstreams.iter().map(|upstream| {
             let name = upstream.model.as_deref().unwrap_or(&self.model);
@@ -94,8 +96,8 @@ impl ServedModel {
         })
     }
 
-    /// Returns whether list prices cover every upstream. A pattern counts as covered at a provider that has list
-    /// prices.
+    /// Returns whether every upstream of the model has a built-in list price. For a wildcard model, it is enough that
+    /// the upstream's provider has list prices.
     pub fn has_list_prices(&self) -> bool {
         self.list_prices().all(|(upstream, price)| {
             price.is_some() || upstream.seller.is_some() && upstream.model.as_ref().unwrap_or(&self.model).contains('*')
@@ -107,7 +109,7 @@ impl ServedModel {
         matches_pattern(&self.model, name)
     }
 
-    /// Returns whether `name` is the price name of one of the model's targets.
+    /// Returns whether `name` matches the `MODEL@TARGET` name under which one of this model's targets is priced.
     pub fn has_target(&self, name: &str) -> bool {
         self.upstreams
             .iter()

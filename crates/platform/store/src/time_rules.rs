@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The pool limits that a schedule can set, named as in the pool's configuration table.
+/// The names of the model limits that a schedule can override, spelled as in the model's configuration table.
 const POOL_LIMIT_NAMES: [&str; 9] = [
     "max_rps",
     "max_rpm",
@@ -24,20 +24,21 @@ const POOL_LIMIT_NAMES: [&str; 9] = [
     "max_output_tokens_per_min",
 ];
 
-/// The maximum weight of a target. `PRIORITY_MAX` is the largest priority number of a key.
+/// The maximum load-balancing weight that a schedule can set for a target.
 const WEIGHT_MAX: u64 = 1_000;
 const PRIORITY_MAX: u64 = 9;
 
 /// The maximum number of entries in one schedule, which bounds the size of the ledger.
 const SETTINGS_MAX: usize = 100;
 
-/// The values that a schedule sets, grouped by subject.
+/// The values that a schedule applies while it is active, grouped by the model, target, key, user, team or tier that
+/// they apply to.
 pub(crate) type Settings = Vec<(Subject, Vec<TimedValue>)>;
 
-/// The subject of a schedule entry, identified by its configured name.
+/// The object whose settings a schedule entry overrides, identified by its name in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A pool or a target.
+    /// A model (`MODEL`) or one of its targets (`MODEL@TARGET`).
     Pool(Arc<str>),
     /// A key, a user or a team.
     Tenant(ScopeKind, String),
@@ -45,15 +46,17 @@ pub enum Subject {
     Tier(Tier),
 }
 
-/// The configured pools and targets that schedules can refer to.
+/// The names of the configured models and targets that a schedule entry can apply to.
 #[derive(Clone, Debug, Default)]
 pub struct RuleSubjects(BTreeMap<String, SubjectKind>);
 
-/// The type of object that a label refers to, which determines its valid settings.
+/// Whether the name in a schedule entry refers to a model or to a target. This determines which settings the entry can
+/// contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SubjectKind {
     Pool,
-    /// One of a pool's targets, and whether the target has its own limits.
+    /// One of a model's targets. `is_limited` is whether the target has limits of its own, which a schedule can then
+    /// override.
     Target {
         is_limited: bool,
     },

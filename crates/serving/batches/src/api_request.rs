@@ -15,7 +15,8 @@ use store::identity::{Caller, RouteGroup};
 pub(crate) struct BatchApiRequest {
     pub(crate) shared: Arc<BatchContext>,
     pub(crate) caller: Arc<Caller>,
-    /// The owner whose files and batches the request can access.
+    /// The owner ID that determines which files and batches the request can access. It is the API key's ID, combined
+    /// with the end user's ID if the key identifies end users.
     pub(crate) owner: Id,
     pub(crate) head: Parts,
     /// The ID in the request path.
@@ -44,7 +45,8 @@ impl BatchApiRequest {
         pairs.find(|(known, value)| *known == name && !value.is_empty()).map(|(_, value)| value)
     }
 
-    /// Parses the pagination parameters. The page starts after the ID in the query parameter that `after` specifies.
+    /// Parses the pagination parameters of the query string. `after` is the name of the cursor parameter, whose value
+    /// is parsed with `id_of`.
     ///
     /// The page has one extra item, which shows whether more items follow.
     pub(crate) fn page(
@@ -72,7 +74,8 @@ impl BatchApiRequest {
         batch.filter(|batch| batch.owner == self.owner && batch.dialect == dialect).ok_or_else(unknown)
     }
 
-    /// Cancels the batch, so that no more of its lines start. A finished batch is not changed.
+    /// Cancels the batch whose ID is in the request path, so that no more of its requests start. A finished batch is
+    /// not changed.
     pub(crate) async fn cancel(&self, dialect: Dialect) -> Result<Batch, Error> {
         let batch = self.load_batch(dialect).await?;
         let changed = self

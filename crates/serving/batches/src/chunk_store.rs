@@ -24,7 +24,7 @@ pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 /// The format version of a chunk.
 const VERSION: u8 = 1;
 
-/// The numbers of the chunks that a node has, by file.
+/// The chunks that a node stores, as a map from file ID to chunk numbers.
 pub(crate) type Listing = BTreeMap<Id, BTreeSet<u64>>;
 
 #[derive(Debug)]
@@ -43,7 +43,8 @@ impl ChunkStore {
         Self { disk: Disk(folder), group, bucket, last_source_node: AtomicU64::new(0), batch_created: Notify::new() }
     }
 
-    /// Stores a chunk. `partner` is the node that stored the copy of the previous chunk.
+    /// Stores chunk `number` of `file` in the bucket, or without a bucket on the local disk and one other node.
+    /// `partner` is the node to try first for the copy, and is updated to the node that stored it.
     pub(crate) async fn put(&self, file: Id, number: u64, data: &[u8], partner: &mut u64) -> Result<(), Error> {
         let packed = pack(file, number, data);
         if let Some(bucket) = &self.bucket {
@@ -83,8 +84,8 @@ impl ChunkStore {
         Err(Error::BatchesUnavailable { reason: "no reachable node has the file" })
     }
 
-    /// Deletes a file, whose size can be unknown. A node that does not respond deletes its chunks later, during its own
-    /// cleanup.
+    /// Deletes the chunks of a file from the bucket and from all nodes. `bytes` is the file's size, if it is known. A
+    /// node that does not respond deletes its chunks later, during its own cleanup.
     pub(crate) async fn purge(&self, file: Id, bytes: Option<u64>) -> Result<(), Error> {
         if let Some(bucket) = &self.bucket {
             let mut count = bytes.map_or(0, |bytes| bytes.div_ceil(CHUNK_BYTES as u64));
@@ -120,7 +121,7 @@ impl ChunkStore {
         self.query_peers(LookCall).await;
     }
 
-    /// Returns the other nodes that respond.
+    /// Returns the IDs of the other nodes that currently respond.
     pub(crate) async fn reachable_peers(&self) -> BTreeSet<u64> {
         self.query_peers(PresentCall).await.into_keys().collect()
     }
@@ -153,7 +154,8 @@ impl ChunkStore {
         false
     }
 
-    /// Returns the other cluster members, starting with `first`. The order of the rest depends on the file.
+    /// Returns the IDs of the other cluster members in the order in which to try them, starting with `first`. The rest
+    /// are rotated based on `file`, to spread files across nodes.
     fn peer_order(&self, file: Id, first: u64) -> Vec<u64> {
         let own_id = self.group.identity().node_id;
         let mut others: Vec<u64> =

@@ -67,8 +67,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Keeps the file, and leaves it to the caller to complete the database row. An incomplete file expires after a
-    /// day.
+    /// Consumes the writer without purging its file, and returns the file's metadata. The caller is responsible for
+    /// marking the file as complete in the database, or it will expire after a day.
     pub(crate) fn persist(mut self) -> File {
         self.is_persisted = true;
         self.file.clone()
@@ -108,7 +108,8 @@ pub(crate) async fn download_response(chunk_store: &Arc<ChunkStore>, file: &File
     Ok(response)
 }
 
-/// A reader for byte ranges of one file that are close to each other.
+/// A reader for byte ranges of one stored file. It caches the most recently read chunks, so reading nearby ranges is
+/// cheap.
 #[derive(Debug)]
 pub(crate) struct Reader {
     chunks: Arc<ChunkStore>,
@@ -121,7 +122,8 @@ impl Reader {
         Self { chunks: chunk_store, file, cache: Mutex::default() }
     }
 
-    /// Reads a byte range into a new buffer, so that a waiting line does not keep a whole chunk in memory.
+    /// Reads `bytes` bytes from the offset `start`. The data is copied to a new buffer, so that a batch request that
+    /// waits for a long time does not keep a whole chunk in memory.
     pub(crate) async fn read(&self, start: u64, bytes: u64) -> Result<Bytes, Error> {
         let length = usize::try_from(bytes).map_err(|_| Error::Internal)?;
         let mut read = Vec::with_capacity(length);

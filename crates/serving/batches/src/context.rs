@@ -16,7 +16,8 @@ pub(crate) const SECOND_US: u64 = 1_000_000;
 pub(crate) const HOUR_US: u64 = 3_600 * SECOND_US;
 pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 
-/// The maximum completion window of a batch, which equals the time that an idle session is kept.
+/// The maximum completion window of a batch, in microseconds. It equals the time for which an idle session is kept,
+/// because a batch's limits are tracked as a session.
 pub(crate) const WINDOW_US_MAX: u64 = 7 * DAY_US;
 
 pub(crate) struct BatchContext {
@@ -73,7 +74,8 @@ impl BatchContext {
     }
 }
 
-/// Extracts the part of an ID that is unique across processes and IDs, truncated to fit a signed SQL integer.
+/// Derives a unique number from the last 8 bytes of an ID, which hold process-specific bytes and a counter. The top bit
+/// is cleared so that the number fits a signed SQL integer.
 fn unique_number(id: Id) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| id[8 + at])) & (u64::MAX >> 1)
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use store::batches::{Batch, EndReason, HourlyUsage, Problem, Progress};
 use tokio::time::Instant;
 
-/// The number of past weeks that a forecast uses.
+/// The number of past weeks of usage on which the forecast of a batch's completion time is based.
 const HISTORY_WEEKS: u64 = 4;
 
 /// The window over which a batch's throughput is measured. Throughput is unknown until the samples span
@@ -27,7 +27,8 @@ const THROUGHPUT_WINDOW_MIN: Duration = Duration::from_secs(2);
 /// The interval between forecast updates.
 const FORECAST_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause after a failure, which doubles up to its maximum. Each attempt to finalize rewrites the result files.
+/// The initial delay after a failure to check or finalize a batch. It doubles up to `RETRY_MAX`, because each attempt
+/// to finalize rewrites the result files.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(8);
 
@@ -36,14 +37,16 @@ struct Coordinator {
     /// Each worker's heartbeat counter, and the time since which it has been unchanged.
     heartbeats: BTreeMap<u64, (u64, Instant)>,
     last_check_at: Option<Instant>,
-    /// The number of completed lines, sampled once per second.
+    /// Samples of `(time, number of finished batch requests)`, taken once per second to measure throughput.
     completed_samples: VecDeque<(Instant, u64)>,
     last_forecast_at: Option<Instant>,
-    /// The first hour of the history, and the interactive usage in past weeks.
+    /// The cached past usage for forecasts: the hour at which it was loaded (in hours since the Unix epoch), and for
+    /// each past week the hourly non-batch usage from the corresponding hour on.
     history: Option<(u64, Vec<Vec<HourlyUsage>>)>,
 }
 
-/// Checks the batch after each turn, and finalizes it once no line is running.
+/// Runs a batch's housekeeping each time that the worker has synced with the database. It detects dead workers, checks
+/// the budget, updates the forecast, and writes the result files once no request is running.
 pub(crate) async fn run(work: &BatchWork) {
     let jobs = work.shared.app.jobs();
     let checks = jobs.reporter(Job::new("batch-progress").uses_database());
@@ -75,7 +78,8 @@ pub(crate) async fn run(work: &BatchWork) {
     }
 }
 
-/// Returns whether this worker has the lowest number, and so does the work that is needed only once.
+/// Returns whether this worker has the lowest number among the batch's workers. That worker computes the forecast and
+/// writes the result files.
 fn is_lead_worker(work: &BatchWork, progress: &Progress) -> bool {
     progress.workers.keys().next() == Some(&work.number)
 }
@@ -98,7 +102,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Declares a worker dead if it has taken no turn during a period in which this worker kept taking turns.
+    /// Marks another worker of the batch as dead if its heartbeat counter has not changed for `2 * LEASE`, during which
+    /// this worker kept syncing with the database.
     ///
     /// This check compares no clocks across nodes, and a database outage cannot cause a worker to be declared dead.
     async fn detect_dead_workers(&mut self, work: &BatchWork, batch: &Batch) -> Result<(), Error> {
@@ -179,8 +184,9 @@ impl Coordinator {
     }
 }
 
-/// Loads the model's interactive usage during the hours of the completion window, for each past week in which the model
-/// had any requests.
+/// Loads past non-batch usage of the batch's model for the forecast. Returns the current hour (since the Unix epoch)
+/// and, for each past week with any requests, the hourly usage during the hours that correspond to the batch's
+/// remaining completion window.
 async fn history(work: &BatchWork, now: u64) -> Result<(u64, Vec<Vec<HourlyUsage>>), Error> {
     let app = &work.shared.app;
     let batch = &work.batch;
@@ -204,8 +210,8 @@ async fn history(work: &BatchWork, now: u64) -> Result<(u64, Vec<Vec<HourlyUsage
     Ok((first_hour, weeks))
 }
 
-/// Fails a batch if the estimated cost of its remaining lines exceeds the budget that is available before its window
-/// ends.
+/// Fails a batch if the estimated cost of its remaining requests exceeds the budget that will be available before its
+/// completion window ends.
 async fn check_budget(work: &BatchWork, batch: &Batch) -> Result<(), Error> {
     let app = &work.shared.app;
     let caller = work.caller().await?;

@@ -19,11 +19,12 @@ const OPEN_MAX: u64 = 200;
 
 const TAG_HEADER: &str = "x-tokligence-tag";
 
-/// The headers that are copied from the creating request to each line, in addition to the header that identifies the
-/// end user.
+/// The headers that each request in a batch inherits from the HTTP request that created the batch. The header that
+/// identifies the end user is inherited too.
 const INHERITED_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-version", "anthropic-beta"];
 
-/// Validates the creating request and builds a batch from it, before the input file is read.
+/// Validates a request to create a batch, and returns the new `Batch` without storing it. This runs before the input
+/// file is read.
 pub(crate) async fn prepare(
     request: &BatchApiRequest,
     dialect: Dialect,

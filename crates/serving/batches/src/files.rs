@@ -17,11 +17,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{File, Id, Page};
 use store::identity::parse_id;
 
-/// The purpose of a batch's input file. `OUTPUT_PURPOSE` is the purpose of its result files.
+/// The `purpose` value of a batch's input file in the Files API. Result files use `OUTPUT_PURPOSE`.
 pub(crate) const INPUT_PURPOSE: &str = "batch";
 pub(crate) const OUTPUT_PURPOSE: &str = "batch_output";
 
-/// The purpose of the input and result files of an Anthropic batch. The `/v1/files` routes do not expose these files.
+/// The `purpose` value of the input and result files of an Anthropic batch. The `/v1/files` routes do not expose these
+/// files.
 pub(crate) const MESSAGES_PURPOSE: &str = "messages";
 
 /// The maximum number of fields that are read from an upload form.

@@ -12,21 +12,24 @@ use store::batches::{Batch, Forecast, HourlyUsage};
 const HORIZON_US: u64 = 14 * DAY_US;
 const STEP_US: u64 = HOUR_US / 4;
 
-/// The minimum fraction of the capacity that is assumed to be free in any hour.
+/// The minimum fraction of a model's capacity that the forecast assumes to be free for the batch, even in the busiest
+/// hour.
 const FREE_FRACTION_MIN: f64 = 0.01;
 
-/// The assumed number of bytes per token. This and the next two defaults apply until a line has succeeded.
+/// The assumed number of input bytes per token. The forecast uses this value, `DEFAULT_OUTPUT_TOKENS` and
+/// `DEFAULT_LINE_SECONDS` until a request of the batch has succeeded and provides real measurements.
 const BYTES_PER_TOKEN: f64 = 4.0;
 const DEFAULT_OUTPUT_TOKENS: f64 = 256.0;
 const DEFAULT_LINE_SECONDS: f64 = 5.0;
 
-/// The half-life of today's deviation from past weeks, in hours. `HALF_LIFE_H` is the most likely value, and
-/// `HALF_LIFE_H_MIN` is the lowest.
+/// The half-life, in hours, with which the forecast assumes that the batch's current throughput converges to the
+/// throughput that past weeks predict. This is the most likely value, and `HALF_LIFE_H_MIN` is the lowest value
+/// considered.
 const HALF_LIFE_H: f64 = 3.0;
 const HALF_LIFE_H_MIN: f64 = 1.0;
 
-/// The per-second rate limits in the order that the ledger uses, followed by the concurrency limit. A missing limit is
-/// infinite.
+/// The capacity limits that a forecast uses, in this order: tokens, requests, input tokens and output tokens per
+/// second, and concurrent requests. An unset limit is infinity.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Limits([f64; 5]);
 
@@ -46,7 +49,8 @@ impl Limits {
         pool_limits(&found.pool.label).combine(together, f64::min).combine(of_replicas, f64::min)
     }
 
-    /// Returns the lowest rate and concurrency limits among a caller's tenants.
+    /// Returns the strictest rate and concurrency limits among `tenants`, which are the limits of a caller's key, user
+    /// and team.
     pub(crate) fn for_caller(tenants: &[TenantLimits]) -> Self {
         let tenant_limits = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
             Self::from_pool_limits(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
@@ -76,13 +80,14 @@ impl Limits {
         self == Self::NONE
     }
 
-    /// Returns the maximum number of lines that one node runs concurrently.
+    /// Returns the maximum number of a batch's requests that one node runs concurrently. A separate setting applies if
+    /// the model has no limits.
     pub(crate) fn line_concurrency(self, config: &gateway_config::Batches) -> u64 {
         if self.is_none() { config.max_concurrent_without_limits } else { config.max_concurrent }
     }
 }
 
-/// The average token usage and duration of a line.
+/// The average input tokens, output tokens and duration of one request in a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineSize {
     input: f64,
@@ -120,15 +125,16 @@ impl LineSize {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForecastInput<'a> {
     pub(crate) now: u64,
-    /// The number of lines without a result.
+    /// The number of requests in the batch that have no result yet.
     pub(crate) remaining_lines: u64,
     pub(crate) line: LineSize,
-    /// The limits of the model. `caller_limits` has the limits of the batch's key, user and team.
+    /// The rate and concurrency limits of the batch's model.
     pub(crate) limits: Limits,
     pub(crate) caller_limits: Limits,
-    /// The number of lines that the whole cluster runs concurrently.
+    /// The maximum number of the batch's requests that run concurrently across the whole cluster.
     pub(crate) concurrency: u64,
-    /// The interactive usage in each past week, per hour starting at `first_hour`. Each series repeats after its end.
+    /// One series of hourly non-batch usage for each past week. Index 0 corresponds to the hour `first_hour`, and a
+    /// series wraps around if the forecast extends beyond its end.
     pub(crate) weeks: &'a [Vec<HourlyUsage>],
     pub(crate) first_hour: u64,
     /// The recent throughput in lines per second.
@@ -161,7 +167,8 @@ impl ForecastInput<'_> {
         }
     }
 
-    /// Returns the time that the remaining lines take if interactive traffic is the same as in `week`.
+    /// Estimates how long the batch's remaining requests will take if non-batch traffic follows the hourly usage in
+    /// `week`, in microseconds. The influence of the currently measured throughput halves every `half_life_h` hours.
     fn remaining_us(&self, week: &[HourlyUsage], half_life_h: f64) -> u64 {
         let all = self.spare_line_rate(HourlyUsage::default()).max(f64::MIN_POSITIVE);
         let free_at = |at: u64| {
@@ -190,7 +197,8 @@ impl ForecastInput<'_> {
         HORIZON_US
     }
 
-    /// Returns the number of lines per second that fit alongside one hour's interactive usage.
+    /// Returns how many batch requests per second fit within the limits during an hour in which non-batch traffic
+    /// consumes `used`.
     fn spare_line_rate(&self, used: HourlyUsage) -> f64 {
         let LineSize { input, output, seconds, .. } = self.line;
         let [calls, read, written] =

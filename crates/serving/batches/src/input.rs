@@ -16,10 +16,12 @@ const CUSTOM_ID_MAX: usize = 512;
 /// The maximum number of reported validation errors. Once it is reached, the rest of the file is not read.
 const PROBLEMS_MAX: usize = 100;
 
-/// The maximum number of bytes in a request list, excluding the requests themselves and whitespace.
+/// The maximum size of the JSON that surrounds the requests in an Anthropic batch body (`{"requests":[...]}`), not
+/// counting whitespace.
 const ENVELOPE_BYTES_MAX: usize = 4 * LINES_MAX;
 
-/// Returns the route for lines with this endpoint path, with or without the `/v1` prefix.
+/// Returns the route that serves the requests of a batch for `endpoint`, which may have the `/v1` prefix. Returns
+/// `None` if batches do not support the endpoint.
 pub(crate) fn route(endpoint: &str) -> Option<Route> {
     Some(match endpoint.strip_prefix("/v1").unwrap_or(endpoint) {
         "/chat/completions" => Route::from_wire(Wire::Chat),
@@ -71,7 +73,7 @@ pub(crate) struct InputReader {
     line_max: usize,
     input: Input,
     custom_ids: HashSet<String>,
-    /// The number of bytes read so far. `line_number` is the current line number, starting at 1.
+    /// The number of bytes of the file that have been read so far.
     position: u64,
     line_number: u64,
     /// The current line, which begins at offset `line_start`.
@@ -87,7 +89,8 @@ struct ListState {
     depth: u64,
     is_in_string: bool,
     is_escaped: bool,
-    /// The outer JSON without whitespace, in which each request is replaced by `0`.
+    /// The JSON that surrounds the requests, without whitespace and with each request replaced by `0`. It is parsed at
+    /// the end to validate the overall structure.
     envelope: Vec<u8>,
 }
 
@@ -101,8 +104,8 @@ impl InputReader {
         self.is_stopped
     }
 
-    /// Returns the size of the incomplete line that the reader holds. A line that is over the limit is about to be
-    /// dropped.
+    /// Returns the size in bytes of the incomplete line that the reader has buffered. Returns 0 once parsing has
+    /// stopped, e.g. for an oversized line, because the buffer is about to be dropped.
     pub(crate) fn buffered_bytes(&self) -> usize {
         if self.is_stopped { 0 } else { self.line.len() }
     }
@@ -164,8 +167,8 @@ impl InputReader {
         end.map_or((bytes.len(), false), |end| (end + 1, true))
     }
 
-    /// Consumes the bytes up to the end of the next request in a list, where requests are the objects at the third
-    /// nesting level. Returns the same values as `consume_line`.
+    /// Consumes bytes up to the end of the next request object in an Anthropic `{"requests":[...]}` body. Returns the
+    /// number of bytes consumed and whether the request is complete.
     fn consume_list_item(&mut self, bytes: &[u8]) -> (usize, bool) {
         for (at, &byte) in bytes.iter().enumerate() {
             let list = &mut self.list;

@@ -55,8 +55,9 @@ impl Batches {
         routes::router(self.0.clone())
     }
 
-    /// Starts the batch jobs. After `stop`, the returned task completes when the running lines have finished and the
-    /// others are released.
+    /// Starts the background jobs that run batches and delete expired files. After `stop` is canceled, the returned
+    /// task completes once the running batch requests have finished and the others have been handed back for other
+    /// nodes to claim.
     pub fn start(&self, stop: CancellationToken) -> tokio::task::JoinHandle<()> {
         sweep::start(&self.0);
         supervisor::start(&self.0, stop)

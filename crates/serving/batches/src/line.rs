@@ -27,16 +27,16 @@ use store::batches::{Costs, LineResult, Totals};
 use store::identity::{Caller, PayerError};
 use tokio::time::{Instant, sleep};
 
-/// The maximum number of retries after provider failures that incur no cost. The delay doubles each time, and the last
-/// failure becomes the result.
+/// The maximum number of retries of a batch request after provider failures that cost nothing. The delay doubles with
+/// each retry, and the last failure becomes the request's result.
 const FAILURES_MAX: u32 = 3;
 
 /// The default delay before a retry, if the error specifies none. `RETRY_DELAY_MAX` is the maximum delay.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// The time without a leader after which a node leaves its lines to the other nodes for the duration
-/// `NO_LEADER_BACKOFF`.
+/// How long a batch request keeps retrying while this node cannot reach a Raft leader. After that, the node hands its
+/// batch requests back to the other nodes and claims none for `NO_LEADER_BACKOFF`.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 const NO_LEADER_BACKOFF: Duration = Duration::from_secs(3);
 
@@ -49,7 +49,8 @@ enum NextAction {
     Wait(Duration),
     /// Retry a limited number of times.
     Failed,
-    /// Retry unless this node is cut off from the leader.
+    /// No Raft leader could admit the request. Retry shortly, or hand the request back to other nodes if this lasts too
+    /// long.
     NoLeader,
     /// Pause the batch, because a user or operator has to intervene first.
     Pause(String),
@@ -213,7 +214,8 @@ fn action_for_error(error: &Error) -> NextAction {
     }
 }
 
-/// Pauses the batch. One of the worker's lines retries periodically as a probe, and the other lines wait for it.
+/// Marks the batch as paused for `reason`, and waits until this request should be retried. Only one of the worker's
+/// requests retries periodically, as a probe, while the others wait until it gets through.
 async fn pause(slot: &LineSlot, reason: String) {
     slot.work.pause(reason);
     let own_probe = slot.state().probe.take();
@@ -244,21 +246,23 @@ async fn result(slot: &LineSlot, context: &RequestContext, response: Response<Bo
     Outcome::Result(Box::new(LineResult { number: slot.line.number, totals, text }))
 }
 
-/// One attempt of a line, as the request pipeline sees it.
+/// One attempt to run a request from a batch. It implements `BatchLine`, the hooks through which the request pipeline
+/// calls back into the batch worker.
 #[derive(Debug)]
 struct LineAttempt {
     slot: Arc<LineSlot>,
     submitter: Arc<BatchSubmitter>,
     session: Option<Session>,
-    /// The target whose batch API serves the line, if any.
+    /// The target to whose provider batch API the request is submitted, or `None` if it is sent as a regular request.
     target: Option<Arc<Target>>,
     checked: CheckedPolicy,
     is_unanswered: Arc<AtomicBool>,
 }
 
 impl LineAttempt {
-    /// Returns whether the line may be sent. This prevents a line from being sent a third time, or by a worker that
-    /// other nodes may have declared dead.
+    /// Records in the database that this batch request is being sent, and returns whether sending may proceed. The
+    /// record prevents a third send after node failures. Returns `false` if the batch is closing or other nodes may
+    /// have declared this worker dead.
     async fn may_send(&self) -> bool {
         let slot = &self.slot;
         let work = &self.slot.work;

@@ -29,15 +29,15 @@ use store::identity::Caller;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// The maximum number of lines of one batch that one node has at a provider.
+/// The maximum number of requests from one batch that a node can have pending at a provider's batch API.
 pub(crate) const LINES_MAX: u64 = 2_000;
 
 /// The minimum completion window for using a provider's batch API. The gateway runs batches with a shorter window
 /// itself.
 const WINDOW_US_MIN: u64 = 4 * HOUR_US;
 
-/// The idle time after which the gathered lines are submitted. They are submitted after `SUBMIT_WAITS_MAX` such
-/// intervals at the latest.
+/// Queued requests are submitted to the provider's batch API once no new request has been queued for this long, or
+/// after `SUBMIT_WAITS_MAX` such intervals at the latest.
 const SUBMIT_IDLE_TIME: Duration = Duration::from_secs(1);
 const SUBMIT_WAITS_MAX: usize = 60;
 
@@ -45,8 +45,9 @@ const SUBMIT_WAITS_MAX: usize = 60;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the target whose batch API should receive the lines of a new batch, if any. Only the model's first target is
-/// eligible, and only if it has a lower batch price.
+/// Returns the name of the target to whose provider batch API a new batch should be forwarded, or `None` if the gateway
+/// should run the batch itself. Only the model's first target is eligible, and only if its batch price is lower than
+/// its regular price.
 pub(crate) fn eligible_target(
     shared: &BatchContext,
     caller: &Caller,
@@ -71,14 +72,16 @@ pub(crate) fn eligible_target(
     (is_cheaper && is_possible).then(|| target.name.to_string())
 }
 
-/// Returns whether unfinished lines must be recalled from the provider now, given that running them locally takes at
-/// most `local_us`. The provider gets at least half of the window.
+/// Returns whether it is time to cancel the batch at the provider and run its unfinished requests locally, in order to
+/// meet the deadline. `local_us` is the longest time that running them locally would take. The provider always gets at
+/// least half of the completion window.
 pub(crate) fn should_recall_lines(batch: &Batch, now: u64, local_us: u64) -> bool {
     let window = batch.params.expires_at - batch.created_at;
     now + local_us.saturating_add(HOUR_US).min(window / 2) >= batch.params.expires_at
 }
 
-/// The error for a line whose batch API target no longer exists.
+/// The error for a batch request that should go to a provider's batch API, when that target is no longer configured or
+/// no longer supports batches.
 #[derive(Debug)]
 pub(crate) struct TargetGone;
 
@@ -101,11 +104,13 @@ pub(crate) fn target_for(slot: &LineSlot) -> Result<Option<Arc<Target>>, TargetG
 
 type PendingResponses = WeakShared<BoxFuture<'static, Arc<LineResponses>>>;
 
-/// One worker's submissions to a provider's batch API.
+/// Collects the requests of one batch worker, submits them in groups to a provider's batch API, and waits for the
+/// responses.
 #[derive(Default)]
 pub(crate) struct BatchSubmitter {
     queued: Mutex<Vec<QueuedLine>>,
-    /// The pending responses of each batch at the provider, kept as long as a line is waiting for them.
+    /// For each batch ID at the provider, a weak handle to the shared future that polls for its responses. The future
+    /// stays alive as long as a request is waiting for it.
     pending: Mutex<HashMap<String, PendingResponses>>,
 }
 
@@ -115,8 +120,9 @@ impl fmt::Debug for BatchSubmitter {
     }
 }
 
-/// The policy that a line was checked against. A line waits for capacity and for other lines before it is submitted,
-/// and is checked again if any of this has changed by then.
+/// The team and the versions of the limits, guardrails and models against which a batch request was checked. The
+/// request can wait a long time before it is submitted to the provider, so it is checked again if any of these have
+/// changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CheckedPolicy {
     team: Option<[u8; 16]>,
@@ -140,9 +146,10 @@ impl CheckedPolicy {
 /// The result of offering a line to a provider's batch service.
 pub(crate) enum ServiceResult {
     Response(Response<Bytes>),
-    /// The line has to be sent as an ordinary request.
+    /// The provider's batch API returned no response for the request, so it has to be sent as a regular request.
     NoResponse,
-    /// The line was not submitted, and has to go through the pipeline again.
+    /// The request was not submitted, because the limits, guardrails or models changed after it was checked. It has to
+    /// go through the request pipeline again.
     PolicyChanged,
 }
 
@@ -152,13 +159,14 @@ struct QueuedLine {
     slot: Arc<LineSlot>,
     path: String,
     body: Bytes,
-    /// Receives a value if the policy has changed. The sender is dropped once the line has been submitted or will not
-    /// be submitted.
+    /// Notifies the waiting request that it must be checked again, because `checked` is outdated. Otherwise the sender
+    /// is dropped once the submission has finished or been abandoned.
     policy_changed: oneshot::Sender<()>,
 }
 
 impl BatchSubmitter {
-    /// Submits a line whose body is formatted for `path`, unless the provider already has it, and waits for its result.
+    /// Queues a batch request for submission to the provider's batch API, unless it was already submitted, and waits
+    /// for its result. `path` is the provider endpoint that `body` is formatted for.
     pub(crate) async fn submit_and_wait(
         self: &Arc<Self>,
         slot: &Arc<LineSlot>,
@@ -274,8 +282,8 @@ pub(crate) async fn fall_back_to_local(work: &BatchWork, why: &str) {
         .await;
 }
 
-/// Polls a batch at the provider until it finishes, and cancels it if its lines are recalled or the gateway's batch is
-/// ending.
+/// Polls the provider's batch `id` until it finishes, and returns its responses. Cancels the provider's batch if the
+/// gateway decides to run the requests itself or its own batch is ending.
 async fn await_end(work: Arc<BatchWork>, target: Arc<Target>, id: String) -> Arc<LineResponses> {
     let remote = BatchApiClient::new(&work, &target);
     let mut pause = POLL_INTERVAL;

@@ -16,7 +16,8 @@ use store::usage::RequestId;
 const LOST_LINE_MESSAGE: &str =
     "This request was interrupted twice by node failures and will not be retried. Submit it again in a new batch.";
 
-/// Formats a response as the JSON members of a result that follow its IDs.
+/// Formats an HTTP response as the JSON fields of a line in a result file: `response` and `error` for OpenAI, or
+/// `result` for Anthropic. The ID fields and the enclosing braces are added later.
 pub(crate) fn format_response(dialect: Dialect, status: u16, request: RequestId, body: &[u8]) -> Vec<u8> {
     let is_json = std::str::from_utf8(body).is_ok_and(|body| serde_json::from_str::<IgnoredAny>(body).is_ok());
     let body = match is_json {
@@ -43,7 +44,8 @@ pub(crate) fn strip_newlines(json: &[u8]) -> Vec<u8> {
     json.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect()
 }
 
-/// Formats the result members for a line that has no response, because it was lost or did not run.
+/// Formats the JSON fields of a result line for a request that has no response. `is_lost` means that node failures
+/// interrupted the request. Otherwise the batch ended before the request ran.
 fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
     let reason = batch.progress.ending.map(|(reason, _)| reason).filter(|_| !is_lost);
     let (code, message) = match reason {
@@ -71,8 +73,8 @@ fn format_no_response(batch: &Batch, is_lost: bool) -> Vec<u8> {
     format!(r#""result":{result}"#).into_bytes()
 }
 
-/// Formats a complete result line, and returns whether it belongs in the error file. Anthropic's format has only one
-/// file.
+/// Formats one complete line of a result file. Returns the line and whether it belongs in the error file, which is
+/// never the case for Anthropic's single-file format.
 fn format_line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
     let StoredResult { number, custom_id, outcome: written } = result;
     let is_error = !matches!(written, StoredOutcome::Response(_)) && batch.dialect == Dialect::Openai;

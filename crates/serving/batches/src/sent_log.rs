@@ -9,12 +9,13 @@ use tokio::sync::{mpsc, oneshot};
 /// The maximum number of lines per commit.
 const COMMIT_LINES_MAX: usize = 512;
 
-/// A line number and the channel that is notified once the line is recorded as sent. An entry without a channel marks
-/// the line as no longer sent.
+/// A queued update of whether a batch request is recorded as sent, identified by its line number. With a channel, the
+/// request is marked as sent and the channel is notified after the commit. Without a channel, the mark is cleared.
 #[derive(Debug)]
 pub(crate) struct SentLogEntry(u64, Option<oneshot::Sender<()>>);
 
-/// The sending side of the queue of entries for [`write`].
+/// A handle for queuing database updates that record which batch requests are being sent upstream. [`write`] consumes
+/// the queue.
 #[derive(Debug)]
 pub(crate) struct SentLog(pub(crate) mpsc::UnboundedSender<SentLogEntry>);
 
@@ -26,14 +27,16 @@ impl SentLog {
         self.0.send(SentLogEntry(line, Some(done))).is_ok() && is_done.await.is_ok()
     }
 
-    /// Records that a line's upstream request has completed, and that the line is waiting for a retry.
+    /// Clears the "sent" mark of the batch request `line`, because its upstream attempt has finished and it is waiting
+    /// for a retry.
     pub(crate) fn clear_sent(&self, line: u64) {
         // The queue is closed only if the worker is stopping, and a stopping worker releases all its lines.
         let _ = self.0.send(SentLogEntry(line, None));
     }
 }
 
-/// Writes entries to the database in order.
+/// Writes the queued updates of which batch requests are being sent to the database, in order, until the channel
+/// closes. Consecutive updates share a commit.
 pub(crate) async fn write(
     store: &BatchStore,
     (batch, worker): (Id, u64),

@@ -10,21 +10,24 @@ use store::batches::{Batch, Id};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// The polling intervals without and with open batches. A new batch is announced, and does not wait for the poll.
+/// The interval at which the database is polled for batches while this node runs none. Otherwise `BUSY_POLL_INTERVAL`
+/// applies. A new batch triggers a poll immediately.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum number of batches that run at the same time, for one key and for all keys.
+/// The maximum number of batches that run concurrently for one API key. `RUNNING_MAX` is the limit across all keys.
 const RUNNING_PER_KEY: u64 = 8;
 const RUNNING_MAX: usize = 64;
 
-/// The maximum number of additional workers for waiting batches that were canceled or have expired.
+/// The maximum number of extra workers, beyond `RUNNING_MAX`, that only finalize queued batches that were canceled or
+/// have expired.
 const ENDING_MAX: usize = 64;
 
 /// The number of open batches that one poll checks for cancellation and expiry.
 const PAGE_SIZE: u64 = 256;
 
-/// Starts the supervisor. After `stop`, its task completes when all workers have returned their lines.
+/// Starts the task that finds open batches and runs a worker for each on this node. After `stop` is canceled, the task
+/// completes once all workers have finished or handed back their claimed requests.
 pub(crate) fn start(shared: &Arc<BatchContext>, stop: CancellationToken) -> JoinHandle<()> {
     let supervisor = Supervisor { shared: shared.clone(), stop, workers: HashMap::new(), cursor: None };
     let job = Job::new("batch-scheduler").needs_database();
@@ -35,14 +38,16 @@ struct Supervisor {
     shared: Arc<BatchContext>,
     stop: CancellationToken,
     workers: HashMap<Id, Worker>,
-    /// The position of the next page of open batches.
+    /// The pagination cursor of the scan for canceled and expired batches. Each poll checks one page of open batches,
+    /// starting after this ID.
     cursor: Option<Id>,
 }
 
 struct Worker {
     task: JoinHandle<()>,
     stopping: CancellationToken,
-    /// Whether the worker counts toward [`ENDING_MAX`] instead of [`RUNNING_MAX`].
+    /// Whether the worker only finalizes a canceled or expired batch. Such workers count toward [`ENDING_MAX`] instead
+    /// of [`RUNNING_MAX`].
     is_ending: bool,
 }
 
@@ -84,8 +89,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Starts workers for the batches that are next. If no slot is free, the newest batches that are no longer next
-    /// give up their slots.
+    /// Starts a worker for each batch in `next`, the batches that should be running now. If `RUNNING_MAX` is reached,
+    /// stops the workers of the newest batches that are not in `next`, to make room.
     fn start_next(&mut self, next: Vec<Batch>) {
         let is_displaced = |id: &Id, worker: &Worker| !worker.is_ending && next.iter().all(|batch| batch.id != *id);
         let mut displaced: Vec<Id> =

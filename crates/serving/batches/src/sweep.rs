@@ -9,7 +9,7 @@ use store::batches::Id;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The number of rounds between two full sweeps.
+/// The number of cleanup runs between full sweeps, which also delete expired batches and leftover files.
 const FULL_SWEEP_ROUNDS: u64 = 240;
 
 /// The maximum number of files in one database query.
@@ -69,7 +69,8 @@ async fn purge(shared: &BatchContext, is_thorough: bool) -> Outcome {
     Ok(())
 }
 
-/// Deletes local files whose purge this node missed, and files that exceed the maximum lifetime.
+/// Deletes this node's chunks of files that were purged while the node was unreachable, and of files that are older
+/// than the maximum lifetime.
 async fn drop_purged(shared: &BatchContext) -> Outcome {
     let here = shared.chunks.local_files().await;
     let mut gone: Vec<Id> =
@@ -83,8 +84,8 @@ async fn drop_purged(shared: &BatchContext) -> Outcome {
     Ok(())
 }
 
-/// Returns the maximum time for which any file is needed, given that a batch can start on the file's last day of
-/// retention.
+/// Returns the maximum time for which any file can be needed, in microseconds. It exceeds the retention period, because
+/// a batch can start on the last day of its input file's retention and then run for a full completion window.
 fn file_lifetime_us(shared: &BatchContext) -> u64 {
     shared.retention_us() + WINDOW_US_MAX + DAY_US
 }

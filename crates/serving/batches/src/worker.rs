@@ -17,13 +17,14 @@ use store::batches::{Batch, Report, SAMPLE_LINES, WorkAssignment, Worker};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of lines that wait for capacity.
+/// The maximum number of batch requests that one worker has waiting for rate limit capacity at a time.
 const QUEUED_LINES_MAX: u64 = 16;
 
-/// The maximum total size of the lines in memory.
+/// The maximum total size of the batch requests that one worker holds in memory, in bytes.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// The interval between turns when there are updates. `IDLE_SYNC_INTERVAL` is the interval when there are none.
+/// The interval at which a worker syncs with the database when it has results to write or requests to claim. Otherwise
+/// `IDLE_SYNC_INTERVAL` applies.
 const BUSY_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_SYNC_INTERVAL: Duration = Duration::from_millis(700);
 
@@ -110,7 +111,9 @@ async fn run_sync_loop(work: &BatchWork, reporter: &Reporter) {
     }
 }
 
-/// Builds the report for the next turn, or returns `None` if no turn is needed yet.
+/// Builds the worker's next update to the database, with its results and the number of requests to claim. Returns
+/// `None` if there is nothing to sync and no heartbeat is due (`is_due`). `got_lines` is whether the last sync claimed
+/// any requests.
 fn build_report(work: &BatchWork, got_lines: bool, is_due: bool) -> Option<Report> {
     let is_judged = work.progress.borrow().is_judged;
     let mut state = work.state();
@@ -166,7 +169,7 @@ fn apply_sync_result(work: &BatchWork, report: &Report, assignment: WorkAssignme
     work.changed.notify_one();
 }
 
-/// Requeues the updates of a failed turn, which might not have reached the database.
+/// Puts the updates of a failed database sync back into the pending report, because they might not have been saved.
 fn requeue_report(state: &mut State, report: Report) {
     state.report.results.extend(report.results);
     state.report.released_lines.extend(report.released_lines);

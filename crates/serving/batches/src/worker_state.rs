@@ -19,11 +19,12 @@ use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The time for which a worker may send lines after the start of its last successful turn. Other workers declare the
-/// worker dead after twice this time.
+/// How long a worker may keep sending batch requests after the start of its last successful database sync. Other
+/// workers declare it dead after twice this time.
 pub(crate) const LEASE: Duration = Duration::from_secs(5);
 
-/// The time in milliseconds that a line waits for capacity before it is read again with the current limits and prices.
+/// The `x-tokligence-timeout-ms` header value for batch requests, which limits their wait for capacity. After this
+/// timeout, a request is retried with the current limits and prices.
 const WAIT_MS: &str = "60000";
 
 /// The processing stage of a line.
@@ -33,7 +34,8 @@ pub(crate) enum Stage {
     Waiting,
     /// The line is being sent, or its usage is being recorded.
     Running,
-    /// The line has reserved its budget, and is waiting for other lines to be submitted to a batch API with it.
+    /// The request has reserved its budget and is queued until it is submitted to the provider's batch API together
+    /// with other requests.
     Gathering,
     /// The line is being submitted to the provider's batch API.
     Submitting,
@@ -47,7 +49,7 @@ pub(crate) enum Stage {
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Result(Box<LineResult>),
-    /// The line was released, and the next worker that claims it continues it.
+    /// This worker gave the request back without a result, so that any worker can claim it again.
     Released,
     /// The provider's batch API returned no response for the line.
     NoResponse,
@@ -56,21 +58,23 @@ pub(crate) enum Outcome {
 #[derive(Debug)]
 pub(crate) struct BatchWork {
     pub(crate) shared: Arc<BatchContext>,
-    /// The worker's number.
+    /// The unique number that identifies this worker among the batch's workers.
     pub(crate) number: u64,
     /// The batch as it was when the worker started.
     pub(crate) batch: Batch,
-    /// The batch's progress as of the latest turn.
+    /// The batch's progress as of the worker's latest sync with the database.
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
     pub(crate) sent_log: SentLog,
-    /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `stopping` implies.
+    /// Canceled when the worker stops. This also cancels the child token `closing`, which signals that no more requests
+    /// may be sent.
     pub(crate) stopping: CancellationToken,
     pub(crate) closing: CancellationToken,
     /// Signals that another line might be able to start.
     pub(crate) changed: Notify,
-    /// The lock held by the single line that keeps retrying while the batch is paused.
+    /// While the batch is paused, only the request that holds this lock keeps retrying, to find out when the batch can
+    /// resume.
     pub(crate) probe: Arc<tokio::sync::Mutex<()>>,
     key: tokio::sync::Mutex<Option<KeyHash>>,
     state: Mutex<State>,
@@ -78,23 +82,25 @@ pub(crate) struct BatchWork {
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The lines that have been claimed but have not started.
+    /// The batch requests that this worker has claimed from the database but has not started yet.
     pub(crate) ready: VecDeque<Line>,
     /// All lines that the database has assigned to this worker.
     pub(crate) assigned: BTreeSet<u64>,
-    /// The updates for the next turn.
+    /// The results and other updates that the next sync will write to the database.
     pub(crate) report: Report,
-    /// The number of lines in each stage. `bytes` is the total size of these lines.
+    /// The number of started batch requests in each `Stage`, indexed by stage.
     pub(crate) stages: [u64; Stage::Done as usize],
     pub(crate) bytes: u64,
-    /// The number of lines that have started since the last turn.
+    /// The number of batch requests that have started since the last sync with the database.
     pub(crate) started: u64,
-    /// The start time of the last turn that the database accepted.
+    /// The start time of the last successful database sync, which confirms that the worker may send requests for the
+    /// duration `LEASE`.
     pub(crate) confirmed_at: Option<Instant>,
-    /// The time until which the worker claims no lines, because this node cannot admit any.
+    /// The time until which the worker claims no batch requests, because this node could not reach the Raft leader to
+    /// get them admitted.
     pub(crate) backoff_until: Option<Instant>,
     pub(crate) is_paused: bool,
-    /// The limits of the batch's caller, once a line has looked them up.
+    /// The limits of the batch's key, user and team. `None` until the first request has looked them up.
     pub(crate) tenants: Option<Tenants>,
 }
 
@@ -137,8 +143,8 @@ impl BatchWork {
         self.state.lock()
     }
 
-    /// Returns the caller that pays for the lines, as if a request with the batch's API key were authenticated now. The
-    /// key may have been rotated.
+    /// Authenticates the batch's API key again and returns the current `Caller` to bill for its requests. The key is
+    /// found by its ID if its secret has been rotated.
     pub(crate) async fn caller(&self) -> Result<Arc<Caller>, Error> {
         let app = &self.shared.app;
         let mut key = self.key.lock().await;
@@ -182,7 +188,8 @@ impl BatchWork {
     }
 }
 
-/// Returns the caller's limits that apply to its requests for `model`.
+/// Returns the limits of the caller's key, user and team that apply to requests for `model`, including any per-model
+/// quotas.
 pub(crate) fn tenants(app: &App, caller: &Caller, model: &str) -> Tenants {
     match app.pools.find(model) {
         Some(found) => caller.tenants_for(&[model, &found.model, &found.pool.label]),
@@ -250,7 +257,8 @@ impl LineSlot {
         true
     }
 
-    /// Waits until the line should and can be released.
+    /// Completes when the batch is closing and this request can be handed back unfinished, and marks the request as
+    /// `Done`.
     ///
     /// A line that has been sent runs to completion. A line at a provider's batch API is kept until the worker stops.
     pub(crate) async fn await_release(&self) {

@@ -24,29 +24,31 @@ pub struct Finding {
     /// The affected target, scope or node, if `kind` alone does not identify it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// Whether this node learned of the issue only from the ledger, without its cause.
+    /// Whether this node only saw the issue's effect in the shared cluster state, and does not know its cause. A
+    /// first-hand report from another node takes precedence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hearsay: bool,
-    /// The scope whose name replaces `{}` in the text fields.
+    /// The key, user or team that the issue is about. Its name replaces the `{}` placeholder in the text fields.
     #[serde(skip)]
     pub of: Option<Scope>,
 }
 
 impl Finding {
-    /// Returns the sort key: the most severe issues first, then the causes of a cluster partition before its symptoms,
-    /// and then the oldest issues.
+    /// Returns the sort key for listing issues. Critical issues come first. Within a severity, `not_ready` and
+    /// `no_majority` come last because they are only symptoms of other issues, and ties are ordered oldest first.
     pub fn rank(&self) -> (&str, bool, &str) {
         (&self.severity, ["not_ready", "no_majority"].contains(&&*self.kind), &self.since)
     }
 }
 
-/// The active issues. An issue that has been logged is identified by its kind and subject for as long as it lasts.
+/// A node's active issues, keyed by kind and subject (e.g. the affected target), each with the time at which it
+/// started. The key lets a lasting issue be logged only once.
 #[derive(Debug, Default)]
 pub struct ActiveFindings(Mutex<BTreeMap<(String, String), (u64, Finding)>>);
 
 impl ActiveFindings {
-    /// Replaces the active issues with `found`, which pairs each issue with its subject. Logs the issues that are new
-    /// or resolved.
+    /// Replaces the active issues with `found`, which pairs each issue with the name of the affected object. Logs the
+    /// issues that are new or resolved.
     pub fn update(&self, found: Vec<(String, Finding)>, wall_us: u64) {
         let mut known = self.0.lock();
         let mut before = std::mem::take(&mut *known);
@@ -81,7 +83,7 @@ impl ActiveFindings {
         all.into_iter().map(|(_, finding)| finding.clone()).collect()
     }
 
-    /// Returns all issues, each paired with its subject.
+    /// Returns all active issues, each paired with the name of the object that it affects.
     pub fn with_subjects(&self) -> Vec<(String, Finding)> {
         let known = self.0.lock();
         known.iter().map(|((_, about), (_, finding))| (about.clone(), finding.clone())).collect()

@@ -35,27 +35,29 @@ use waiting::{QueuePlace, SharedAdmission};
 /// The time that startup waits for the cluster to have a leader before the node starts serving without one.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request for admission.
+/// A request to reserve capacity from a pool's limits and the caller's limits before an upstream request is sent.
 #[derive(Clone, Debug)]
 pub struct AdmissionRequest {
     /// The pool's name, which is used to look up the pool ID for `request`.
     pub pool: Arc<str>,
     /// The maximum time that the request may wait in the queue.
     pub max_wait: Duration,
-    /// The time since the request first tried to be admitted, if it keeps its original place in the queue.
+    /// The time that the request has already waited in earlier admission attempts. Its place in the queue is backdated
+    /// by this much, so that it keeps its original position.
     pub waited: Duration,
     /// The capacity to reserve.
     pub request: Request,
-    /// The admission that this one replaces. A renewal is never rejected by a full queue.
+    /// An expired, unused permit that this request replaces. The old permit is released first, and the request is
+    /// accepted into the queue even if the queue is full.
     pub renews: Option<ExpiredAdmission>,
 }
 
 /// The way in which a request was admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdmissionPath {
-    /// Admitted in memory, under this node's lease.
+    /// Admitted locally, from the capacity that the leader has leased to this node, without contacting the leader.
     Local,
-    /// Admitted by the ledger without queueing.
+    /// Admitted by the Raft leader on request, without waiting in the queue for capacity.
     Direct,
     /// Admitted after waiting in the queue.
     Queued,
@@ -80,13 +82,16 @@ pub struct AdmissionPermit {
     pub session_remaining: [Option<u64>; 2],
     /// The reserved amounts.
     pub spend: Spend,
-    /// The incarnation of this node that made the reservation.
+    /// The ID of the node's process run that made the reservation. It changes with every restart.
     pub incarnation: Incarnation,
-    /// The reservation that the tenants' holds belong to, or 0 if there is none.
+    /// The ID of the ledger reservation that the request holds against the limits of its key, user and team, or 0 if
+    /// there is none.
     pub reservation: u64,
-    /// The epoch of the lease that supplied the capacity.
+    /// The epoch that identifies the lease from which the capacity was taken. A lease is the share of a pool's capacity
+    /// that is granted to this node.
     pub epoch: Epoch,
-    /// The pool's tokens that this node has spent under that lease, including this request's tokens.
+    /// The total number of tokens that this node has used from its current lease of the pool's capacity, including this
+    /// request's tokens.
     pub lease_tokens_spent: u64,
     /// The quotas that the request counts toward.
     pub counted_quotas: CountedQuotas,
@@ -97,7 +102,8 @@ pub struct AdmissionPermit {
 }
 
 impl AdmissionPermit {
-    /// Combines the pool's admission with the target's admission.
+    /// Merges the permit for a target's own limits into this permit for the model's pool, so that both are settled or
+    /// released together.
     ///
     /// `waited` is the total wait for both. It is set if either the pool or the target had no capacity at first.
     fn combine(mut self, target_permit: Self, waited: Option<Duration>) -> Self {
@@ -115,14 +121,15 @@ impl AdmissionPermit {
         self.ticket.as_ref()?.1.replica()
     }
 
-    /// Returns whether the request head may be written now (rule g), and if so marks the request as sent. Otherwise,
-    /// the request must be admitted again.
+    /// Returns whether the permit is still valid, and if so marks the request as sent. Call this immediately before
+    /// writing the request headers (ledger rule g). If it returns `false`, the request must be admitted again.
     pub fn may_send(&mut self) -> bool {
         self.set_sent(self.is_fully_valid());
         self.is_sent
     }
 
-    /// Marks the request as sent because it already has a response.
+    /// Marks the request as sent without checking that the permit is still valid, because a response has already been
+    /// received. Dropping the permit then charges the reservation.
     pub(crate) fn mark_responded(&mut self) {
         self.set_sent(true);
     }
@@ -184,13 +191,14 @@ impl Admission {
         Self { shared: None }
     }
 
-    /// Returns whether the cluster has enabled the features of `release`.
+    /// Returns whether the features that were introduced in gateway release number `release` are enabled cluster-wide.
+    /// They stay disabled until the upgrade to that release is finalized.
     pub fn has_release(&self, release: u8) -> bool {
         self.shared.as_ref().is_none_or(|shared| shared.has_release(release))
     }
 
-    /// Returns the maximum network time of a decision by the leader at the measured distance. The time is zero in a
-    /// single-zone cluster.
+    /// Returns the maximum network delay of an admission decision by the Raft leader, estimated as 2.5 times the
+    /// measured round-trip time. It is zero if the nodes are close together, as in a single-zone cluster.
     pub fn decision_time(&self) -> Duration {
         self.shared.as_ref().and_then(|shared| shared.round_trip()).unwrap_or_default() * 5 / 2
     }
@@ -229,7 +237,8 @@ impl Admission {
         }
     }
 
-    /// Admits the request in memory or queues it.
+    /// Admits the request immediately from this node's leased capacity (`Break`), or queues it and returns its place in
+    /// the queue (`Continue`).
     ///
     /// This function is separate from `wait` so that its local variables do not take up space in the waiting future.
     fn admit_or_enqueue(

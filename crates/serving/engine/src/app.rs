@@ -65,7 +65,7 @@ pub struct Parts {
     pub marketplace: Marketplace,
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
     pub metrics: Arc<Metrics>,
-    /// The detected duplicates of this cluster or its nodes.
+    /// The detected cases in which a second copy of this cluster or of one of its nodes is running.
     pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
@@ -108,7 +108,7 @@ pub struct App {
     /// The read-only view of the ledger.
     pub limit_status: Arc<dyn LimitStatus>,
     pub metrics: Arc<Metrics>,
-    /// The detected duplicates of this cluster or its nodes.
+    /// The detected cases in which a second copy of this cluster or of one of its nodes is running.
     pub duplicates: DuplicateInstances,
     /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
@@ -132,7 +132,7 @@ pub struct App {
     pub routing_policy: RoutingPolicy,
     pub request_ids: RequestIds,
     pub priorities: Priorities,
-    /// The priorities that schedules set.
+    /// The request priorities that time-based schedules currently assign to API keys and tiers.
     pub scheduled_priorities: ScheduledPriorities,
     pub queue_wait: Duration,
     pub queue_wait_max: Duration,
@@ -146,7 +146,7 @@ pub struct App {
     pub traces: Traces,
     /// The recently rejected requests.
     pub rejected_requests: RejectedRequests,
-    /// Counts of unsent requests, for usage reports.
+    /// Counts of the requests that were rejected or could not reach a provider, for usage reports.
     pub rejections: store::usage::Rejections,
     /// The writer that records admission decisions in the journal.
     pub decisions: DecisionRecorder,
@@ -233,8 +233,8 @@ impl App {
         self.identity.jobs()
     }
 
-    /// Starts renewing the tokens of all cloud targets, including those added later, so that no request has to wait for
-    /// a token.
+    /// Starts renewing the access tokens of all targets that use a cloud identity, including targets added later, so
+    /// that no request has to wait for a token.
     pub fn renew_tokens(self: &Arc<Self>) {
         self.jobs().supervise(Job::new("cloud-targets"), self.clone(), |app, reporter| {
             Box::pin(async move {
@@ -254,8 +254,9 @@ impl App {
         });
     }
 
-    /// Returns whether admission decisions are recorded at the boot clock time `now_us`. Builds before the third
-    /// release cannot read a journal that contains decisions.
+    /// Returns whether admission decisions should be written to the usage journal at the boot clock time `now_us`. They
+    /// are written only once the cluster has enabled release 3, because older builds cannot read a journal that
+    /// contains them.
     pub fn writes_decisions(&self, now_us: u64) -> bool {
         self.decisions.is_recording(now_us) && self.admission.has_release(3)
     }
@@ -271,7 +272,8 @@ impl App {
         CountShipper::new(self.firewall_counts.clone(), database, self.request_ids.next().0).start(self.jobs());
     }
 
-    /// Sets the callback that runs before a model is reported as unknown.
+    /// Sets the callback that fetches the cluster's latest model list. It runs before a request is rejected for an
+    /// unknown model.
     pub fn set_model_loader(&self, loader: ModelLoader) {
         // The callback is set only once, at startup.
         let _ = self.model_loader.set(loader);

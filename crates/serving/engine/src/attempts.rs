@@ -68,8 +68,8 @@ pub struct RoutingPolicy {
 pub struct TargetRequirements {
     pub wire: Wire,
     pub tokens: u64,
-    /// The time that the request may queue in the gateway while a provider is at its rate limit, or `None` if the
-    /// request waits at the provider.
+    /// The maximum time that the request may queue in the gateway while a provider is at its rate limit. `None` if the
+    /// gateway does not queue requests for provider rate limits.
     pub max_gateway_wait: Option<Duration>,
     /// The reason why the request must not go to a marketplace supplier, if there is one.
     pub supplier_denial: Option<&'static str>,
@@ -80,11 +80,12 @@ pub struct TargetRequirements {
 pub struct ChosenTarget {
     pub target: Arc<Target>,
     index: usize,
-    /// The delay before capacity is requested.
+    /// The backoff delay to wait before requesting admission for this attempt.
     pub wait: Duration,
     /// Whether the model has other targets.
     has_others: bool,
-    /// Permission to test the target, if it has become unresponsive.
+    /// A permit to use this request as a trial of whether an unresponsive target has recovered. `None` for a regular
+    /// attempt.
     pub trial: Option<Arc<TrialPermit>>,
 }
 
@@ -110,8 +111,8 @@ impl AlternativeTargets for Targets<'_> {
 }
 
 impl ChosenTarget {
-    /// Returns the ledger pool for the target's own limits or its provider's limits, which apply in addition to the
-    /// model's limits.
+    /// Returns the name of the ledger pool that holds this target's own limits, or else the rate limits that its
+    /// provider reported. These apply in addition to the model's limits. Returns `None` if there is no such pool.
     pub fn own_pool(&self, admission: &Admission) -> Option<Arc<str>> {
         let Target { own_pool, provider_pool, .. } = &*self.target;
         let of_provider = || self.has_others && admission.has_pool(provider_pool);
@@ -146,25 +147,25 @@ pub struct Attempts {
     region_restriction: Option<Box<regions::RegionRestriction>>,
     /// The only target that may serve the request, regardless of the pool's targets.
     pinned_target: Option<Arc<Target>>,
-    /// The request's position in the current pool's target rotation.
+    /// The request's starting position in the current pool's load-balancing rotation of targets. It is assigned when
+    /// the first target is chosen.
     rotation_position: Option<usize>,
-    /// The current pool's targets that were already called. `ineligible` lists the targets that cannot serve this
-    /// request.
+    /// The indexes of the current pool's targets that this request has already been sent to.
     called_targets: Vec<usize>,
     ineligible: Vec<usize>,
     /// The marketplace suppliers that were already called.
     called_suppliers: Vec<Arc<str>>,
     retries: u32,
     same_target_retries: u32,
-    /// The number of times that a provider rate limited the request. `rate_limited_by` is the target that did so, if
-    /// the most recent failure was a rate limit.
+    /// The number of times that a provider has rate limited this request.
     rate_limited_count: u8,
     rate_limited_by: Option<usize>,
     deadline: Option<Instant>,
     last_failure: Option<Box<FinalFailure>>,
-    /// The reason why a skipped target could not be called.
+    /// The reason why a target was skipped. The client receives this error if no target could be called.
     skip_reason: Option<Error>,
-    /// The granted probe for a target whose circuit breaker is open.
+    /// The name of a target whose circuit breaker is open, with the permission to send it one probe request. It is kept
+    /// for the next attempt if the probe was not sent.
     probe: Option<(Arc<str>, Probe)>,
 }
 
@@ -241,7 +242,7 @@ impl Attempts {
         self.signature_origin.as_ref().zip(account).is_some_and(|(origin, account)| origin.is_foreign_to(account))
     }
 
-    /// Keeps the probe of an unsent request for the next attempt.
+    /// Stores an unused circuit breaker `probe` for the `chosen` target, so that the request's next attempt can use it.
     pub fn keep_probe(&mut self, chosen: &ChosenTarget, probe: Option<Probe>) {
         self.probe = probe.map(|probe| (chosen.target.name.clone(), probe));
     }
@@ -336,7 +337,7 @@ impl Attempts {
     }
 }
 
-/// Keeps the reason with the shortest retry delay in `skip_reason`.
+/// Stores `error` in `skip_reason` if it allows an earlier retry than the reason that is already there.
 ///
 /// A reason without a retry delay has lower precedence. A target outside the request's regions is always replaced as
 /// the reason.

@@ -16,7 +16,7 @@ use store::identity::Caller;
 /// The name prefix of the requests that nodes send each other about files and batches.
 pub const PEER_REQUEST_PREFIX: &str = "batches/";
 
-/// A batch line that is passing through the pipeline.
+/// The hooks through which the request pipeline interacts with one request (line) of a batch.
 pub trait BatchLine: Debug + Send + Sync {
     /// Returns the batch's session, or `None` if scheduling is disabled.
     fn session(&self) -> Option<Session>;
@@ -27,10 +27,12 @@ pub trait BatchLine: Debug + Send + Sync {
     /// Returns an error if the batch's API key can no longer use this endpoint or cannot be checked.
     fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>>;
 
-    /// Returns the target whose batch service handles the line instead of a direct upstream request.
+    /// Returns the target to whose provider batch API this request is submitted, or `None` if it is sent as a regular
+    /// upstream request.
     fn service_target(&self) -> Option<&Arc<Target>>;
 
-    /// Runs after the line has been admitted and its body has been encoded for the target's `path`.
+    /// A hook that runs just before the upstream request, after the batch request has been admitted and its `body` has
+    /// been encoded for the target's endpoint `path`.
     ///
     /// Returns the batch service's response once it is available, or `None` if the line should be sent now.
     ///
@@ -52,7 +54,8 @@ pub struct RecordedUsage<'a> {
     pub usage: &'a Usage,
     pub cost_nano_usd: u64,
     pub price: &'a Price,
-    /// See [`Price::charge`].
+    /// The price of prompt cache writes as a percentage of the input price, for the default and the one-hour cache
+    /// lifetime. See [`Price::charge`].
     pub cache_write_percent: [u64; 2],
     pub duration_us: u64,
 }

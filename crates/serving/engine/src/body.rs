@@ -37,7 +37,8 @@ pub struct BodyLimits {
     /// The maximum time without receiving any data.
     idle_timeout: Duration,
     pub memory: BodyMemory,
-    /// The maximum size of a form with files. The files count toward `disk` and are stored in `upload_dir`.
+    /// The maximum size of a multipart form with file uploads, in bytes. The files are stored in `upload_dir` and count
+    /// toward the `disk` budget instead of memory.
     upload_bytes_max: usize,
     disk: BodyMemory,
     upload_dir: PathBuf,

@@ -21,7 +21,7 @@ pub const SETTINGS_TTL: Duration = Duration::from_secs(5);
 /// The interval after which a request triggers a reload in the background, in microseconds.
 const RELOAD_INTERVAL_US: u64 = 3_000_000;
 
-/// The timeout for reading the cache settings. The measured distance to the database is added.
+/// The timeout for reading the cache settings from the database. It is extended based on the measured round-trip time.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The response cache settings of all API keys and teams.
@@ -31,7 +31,8 @@ pub struct CacheSettings {
     /// The boot clock time at which a request last triggered a reload.
     reload_requested_us: AtomicU64,
     outcomes: IntCounterVec,
-    /// The placeholder target that usage records show instead of a provider.
+    /// The placeholder target that usage records show instead of a provider for responses that were served from the
+    /// cache.
     pub target: Arc<Target>,
 }
 
@@ -73,7 +74,8 @@ impl CacheSettings {
         true
     }
 
-    /// Returns whether the caller had a cache when the settings were last loaded. This function never waits.
+    /// Returns whether response caching was enabled for the caller's API key or team when the settings were last
+    /// loaded. It never waits, but starts a background reload if one is due.
     pub fn may_have_cache(self: &Arc<Self>, caller: &Caller) -> bool {
         let now_us = base::clock::boot_us();
         let requested_us = self.reload_requested_us.load(Ordering::Relaxed);

@@ -17,14 +17,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The maximum time between requesting a probe and sending it.
+/// The maximum time between asking the ledger for permission to probe a target whose circuit breaker is open and
+/// sending the probe request, in microseconds.
 ///
 /// The ledger measures a probe's lifetime from the grant. The grant takes one decision by the leader, which is under
 /// 400 ms at the largest supported distance between nodes (150 ms).
 const PROBE_SEND_TIMEOUT_US: u64 = 2_000_000;
 
-/// The time that the ledger allows a probe in addition to the maximum request duration. It covers sending the request,
-/// closing the connection and clock drift.
+/// The time that is added to the maximum request duration to get the lifetime of a circuit breaker probe in the ledger.
+/// It covers sending the request, closing the connection and clock drift.
 const PROBE_MARGIN: Duration = Duration::from_secs(5);
 
 /// The retry delay when it is unknown how long a circuit will stay open, because a probe is in flight or an operator
@@ -39,7 +40,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 pub enum CircuitStatus {
     /// The target can be called.
     Closed,
-    /// The target can be called only with a granted probe.
+    /// The circuit breaker is open, but it is time to test the target. Only the one request that is granted the probe
+    /// can call it.
     ProbeDue,
     /// The target cannot be called for at least this long.
     Open(Duration),
@@ -62,7 +64,8 @@ struct CircuitReporter {
     limits: CircuitLimits,
     /// The version of the ledger's circuits. It increases as soon as a log entry is applied.
     version: Arc<AtomicU64>,
-    /// A version at which the ledger had no circuit state for any target.
+    /// The last value of `version` at which the ledger had no circuit breaker state for any target. While `version`
+    /// still equals it, status checks can skip reading the ledger.
     empty_version: AtomicU64,
     pending: Mutex<PendingReports>,
     wake: Notify,
@@ -84,7 +87,8 @@ struct PendingReports {
     probes: Vec<(Arc<str>, ProbeId, CallResults)>,
 }
 
-/// A summary of request outcomes: an optional response, followed by a number of consecutive failures.
+/// A summary of a sequence of upstream requests to one target: whether the target responded, and how many consecutive
+/// failures came after that response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CallResults {
     responded: bool,
@@ -100,8 +104,8 @@ impl CallResults {
         }
     }
 
-    /// Combines these results with `later` results. Failures that are sufficient to open the circuit are kept,
-    /// regardless of what followed them.
+    /// Combines these results with the `later` ones. A later response resets the failure count, unless the count has
+    /// already reached `opens`, the number of failures that opens the circuit breaker.
     fn merge(self, later: Self, opens: u32) -> Self {
         if later.responded && self.failures < opens {
             return later;
@@ -180,8 +184,8 @@ impl Circuits {
         })
     }
 
-    /// Requests the probe for a target whose circuit is open. Returns `None` if another request on any node holds the
-    /// probe.
+    /// Asks the ledger for permission to send one probe request to a target whose circuit breaker is open. Returns
+    /// `None` if it is not granted, e.g. because another request on any node holds the probe.
     pub(crate) async fn acquire_probe(&self, target: &Arc<str>, request_max: Duration) -> Option<Probe> {
         let shared = self.shared.as_ref()?;
         let _asking = ProbeRequestGuard::try_acquire(shared, target)?;
@@ -236,13 +240,14 @@ impl Circuits {
 }
 
 impl CircuitReporter {
-    /// Returns whether the version number alone shows that no target has any circuit state.
+    /// Returns whether the ledger is known to have no circuit breaker state for any target. This is a lock-free check
+    /// that compares version numbers, so `false` only means that the ledger must be read.
     fn has_no_circuits(&self) -> bool {
         self.version.load(Ordering::Acquire) == self.empty_version.load(Ordering::Acquire)
     }
 
-    /// Returns whether the target has pending or recorded results, in which case a successful response must be
-    /// reported.
+    /// Returns whether `target` has unreported results or circuit breaker state in the ledger. Only then does a
+    /// successful response have to be reported, to reset the failure count.
     fn has_results_for(&self, target: &str) -> bool {
         let pending = self.pending.lock().calls.contains_key(target);
         pending || !self.has_no_circuits() && self.leader.with_state(|state| state.circuit(target).is_some())
@@ -297,7 +302,8 @@ impl PendingReports {
     }
 }
 
-/// A guard that lets only one request on this node at a time request a target's probe.
+/// A guard that ensures that only one request on this node at a time asks the ledger for permission to probe a given
+/// target.
 struct ProbeRequestGuard<'a> {
     shared: &'a CircuitReporter,
     target: &'a Arc<str>,

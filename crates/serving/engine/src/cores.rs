@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 /// The maximum time that shutdown waits for blocking work, such as a hung disk. No network is involved.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A busy core runs a task that another thread woke after this many of its own.
+/// Tokio's `global_queue_interval` for the per-core runtimes: the number of local tasks that a busy core runs before it
+/// checks for tasks that other threads woke.
 ///
 /// With tokio's default of 31, new connections and responses on shared upstream connections would wait behind all other
 /// work.

@@ -51,8 +51,8 @@ struct Inner {
     window: Mutex<RejectionWindow>,
 }
 
-/// The key that identifies identical rejections. It contains only values of which a client cannot invent an unlimited
-/// number.
+/// The key that groups identical rejections: the caller, the reason code, the model and the limit that was reached. It
+/// contains no free-form client input, so a client cannot create an unlimited number of groups.
 type RejectionKey = (CallerIds, &'static str, Option<Arc<str>>, Option<Box<ReachedLimit>>);
 
 /// The rejections in the current second.
@@ -61,7 +61,8 @@ struct RejectionWindow {
     second: u64,
     total: u64,
     written: HashMap<RejectionKey, u64>,
-    /// The first rejection of each group that is only counted, with the number of rejections that followed it.
+    /// The rejections that exceeded the per-second recording limits. Each group of identical rejections keeps only its
+    /// first decision, which counts how often the rejection was repeated.
     counted: HashMap<RejectionKey, Decision>,
 }
 
@@ -83,7 +84,8 @@ impl DecisionRecorder {
         self.0.is_enabled
     }
 
-    /// Returns whether decisions are recorded at the boot clock time `now_us`.
+    /// Returns whether admission decisions should be recorded at the boot clock time `now_us`. Recording must be
+    /// enabled, and it pauses while the disk is nearly full or the database is far behind.
     pub(crate) fn is_recording(&self, now_us: u64) -> bool {
         let Inner { journal, is_enabled: is_wanted, has_disk_space: has_room, next_disk_check_us: look_us, .. } =
             &*self.0;
@@ -140,7 +142,8 @@ impl DecisionRecorder {
         }
     }
 
-    /// Writes the rejections that have only been counted so far.
+    /// Writes one summary decision to the journal for each group of identical rejections that were too frequent to
+    /// record individually.
     pub fn write_counted(&self) {
         let counted = std::mem::take(&mut self.0.window.lock().counted);
         counted.into_values().for_each(|decision| self.write(decision));
@@ -154,7 +157,8 @@ impl DecisionRecorder {
 }
 
 impl RejectionWindow {
-    /// Returns the decision if it should be recorded individually. Otherwise, counts it and returns `None`.
+    /// Returns `decision` if it should be recorded individually. If it is a rejection beyond the per-second recording
+    /// limits, adds it to the count of identical rejections and returns `None`.
     fn keep_or_count(&mut self, second: u64, decision: Decision, reason: &'static str) -> Option<Decision> {
         if self.second != second {
             (self.second, self.total) = (second, 0);
@@ -187,7 +191,8 @@ pub fn caller_ids(caller: &Caller) -> CallerIds {
     CallerIds { key: Some(caller.key_id), user: caller.user, team: caller.team }
 }
 
-/// Builds the decision for a request that never reached admission, or whose upstream request has a separate decision.
+/// Builds the admission decision to record for a failed request whose context has none. Either the request failed
+/// before admission, or its decision is recorded separately with its upstream attempt.
 fn pre_admission_decision(context: &RequestContext, error: &Error) -> Decision {
     let model = match error {
         Error::UnknownModel { model } | Error::ModelNotAllowed { model } => Some(truncate_input(model).into()),

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The detected duplicates by kind, each with a description. Clones share the same state.
+/// The detected duplicates of this cluster or node, such as a second cluster on the same database. Maps each kind of
+/// duplicate to a description. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct DuplicateInstances(Arc<Mutex<BTreeMap<&'static str, String>>>);
 
@@ -16,7 +17,8 @@ impl DuplicateInstances {
     pub const TWO_CLUSTERS: &'static str = "two_clusters";
     /// Two processes are running as the same node.
     pub const DUPLICATE_NODE: &'static str = "node_twice";
-    /// This node's data was last used somewhere else.
+    /// The kind of duplicate that is reported when this node's data directory was last used somewhere else, and so
+    /// might be a copy.
     pub const COPIED_DATA: &'static str = "copied_data";
 
     /// Sets the description for a kind of duplicate, or clears it if `description` is `None`.
@@ -28,7 +30,7 @@ impl DuplicateInstances {
         }
     }
 
-    /// Returns all current duplicates.
+    /// Returns the kind and the description of each duplicate that is currently detected.
     pub fn all(&self) -> Vec<(&'static str, String)> {
         let known = self.0.lock();
         known.iter().map(|(kind, description)| (*kind, description.clone())).collect()

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use store::conversations::{Conversations, StoredResponse};
 use store::identity::Identity;
 
-/// The prefix of a text that is encrypted with the configured key. Texts encrypted with the guardrail key start with
-/// `sealed:1:`.
+/// The prefix of stored text that is encrypted with the configured `seal.key`. Text that is encrypted with the
+/// guardrail key starts with `sealed:1:` instead.
 const ENCRYPTED_PREFIX: &str = "sealed:2:";
 
 /// A store for responses that encrypts and decrypts them transparently.

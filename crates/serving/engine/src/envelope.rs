@@ -32,7 +32,8 @@ pub fn respond(error: &Error, family: Family, id: RequestId) -> Response<Body> {
     respond_with_subject(error, &Subject::default(), family, id)
 }
 
-/// Like [`respond`], with a message that names the request's key, model and limits.
+/// Builds the response to a failed request like [`respond`], but the error message also names the API key, model and
+/// limits in `subject`.
 pub fn respond_with_subject(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> Response<Body> {
     build_response(error, subject, &classify(error), family, id)
 }
@@ -291,8 +292,8 @@ fn body(error: &Error, subject: &Subject<'_>, class: &ErrorClass, family: Family
     error_body::build(&words, family, &id.to_string())
 }
 
-/// Returns the error message. Context length errors use the provider's wording, because agents match it to shorten the
-/// conversation automatically.
+/// Returns the error message for the client. Context length errors copy the provider's wording, because coding agents
+/// recognize that wording and then shorten the conversation automatically.
 fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> String {
     let words = match *error {
         Error::ContextLength { limit: most, prompt, output, .. } => {

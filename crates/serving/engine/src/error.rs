@@ -37,9 +37,9 @@ pub enum Error {
         limit: u64,
         /// The total number of tokens that the request needs.
         needed: u64,
-        /// The input tokens in `needed`.
+        /// The number of input tokens in the request.
         prompt: u64,
-        /// The output tokens in `needed`.
+        /// The number of output tokens that the request asks for.
         output: u64,
     },
     /// The request has no credentials.
@@ -48,7 +48,8 @@ pub enum Error {
     /// The API key is unknown, revoked or expired. All cases share one message so that guessing keys reveals nothing.
     #[error("Incorrect API key provided. Check that the key is complete and has not expired or been revoked.")]
     BadKey,
-    /// An SSO token was rejected. The reason is not a secret of the gateway, so the message includes it.
+    /// An SSO access token was rejected. The error message includes the reason, because the reason reveals nothing
+    /// confidential about the gateway.
     #[error("The access token was rejected: {reason}.")]
     BadToken {
         /// The reason why the token was rejected.
@@ -86,16 +87,17 @@ pub enum Error {
          add this address to the IP allowlist (`allowed_ips`)."
     )]
     AddressNotAllowed {
-        /// The client's address, behind trusted proxies.
+        /// The client's IP address. If the request came through a trusted proxy, this is the forwarded address.
         address: String,
     },
-    /// No pool serves this model.
+    /// The requested model does not exist on this gateway.
     #[error("Model \"{}\" does not exist. Call `GET /v1/models` to list the available models.", truncate_input(model))]
     UnknownModel {
         /// The requested model.
         model: String,
     },
-    /// A budget applies to the request, but the model has no price for it.
+    /// A budget applies to the request, but the model has no price for this endpoint type, so the request cannot be
+    /// charged.
     #[error(
         "Model \"{}\" has no price for {kind}, so the request cannot be charged to your budget. Ask an \
          administrator to set a price, e.g. with `gateway model price set {} {options}`, or with `--free` if the \
@@ -123,7 +125,7 @@ pub enum Error {
         /// The endpoint type.
         kind: &'static str,
     },
-    /// An external guardrail must check responses, but it cannot check a voice conversation.
+    /// An external guardrail must check the caller's responses, but it cannot check Realtime (voice) sessions.
     #[error(
         "firewall_blocked: An external guardrail must check your responses, but it cannot check Realtime \
          sessions. Use an HTTP endpoint instead."
@@ -159,19 +161,19 @@ pub enum Error {
     /// Files and batches are unavailable.
     #[error("Files and batches are temporarily unavailable because {reason}. Try again later.")]
     BatchesUnavailable {
-        /// The component that is failing.
+        /// The cause of the outage, as a clause that names the failing component.
         reason: &'static str,
     },
     /// A different request has used the same idempotency key.
     #[error("This Idempotency-Key was already used for a different request. Use a new key for each distinct request.")]
     IdempotencyKeyReused,
-    /// An earlier request used this idempotency key, and its response is unavailable.
+    /// An earlier request used the same idempotency key, but its response is unavailable, so its outcome is unknown.
     #[error(
         "The outcome of the original request with this Idempotency-Key is unknown, because the node that handled it \
          is unreachable or did not store the response. To run the request again, use a new Idempotency-Key."
     )]
     OutcomeUnknown,
-    /// The cluster cannot decide which request owns an idempotency key.
+    /// The cluster cannot currently determine whether another request has already claimed the idempotency key.
     #[error("The gateway cannot check the Idempotency-Key right now. Try again in 1 s.")]
     IdempotencyUnavailable,
     /// Stored responses are unavailable.
@@ -233,7 +235,8 @@ pub enum Error {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// The request and its parsed form exceed the share of the memory budget that one key can use.
+    /// Processing the request would need more memory than one API key is allowed to use. The estimate includes both the
+    /// raw body and its parsed form.
     #[error(
         "This request needs about {} MiB of memory to process, but one API key can use at most {} MiB. Split the \
          request, or ask an administrator to raise `http.max_bodies_mb`.",
@@ -241,15 +244,15 @@ pub enum Error {
         limit >> 20
     )]
     NeedsTooMuchMemory {
-        /// The estimate, in bytes.
+        /// The estimated memory that the request needs, in bytes.
         needed: usize,
-        /// The limit, in bytes.
+        /// The maximum memory that one API key can use, in bytes.
         limit: usize,
     },
     /// Queued and running requests have exhausted the memory budget for bodies.
     #[error("{} {}", no_memory_message(*is_key_limit), retry_in(*retry_after))]
     NoMemory {
-        /// Whether only this API key's share of the budget is exhausted.
+        /// Whether only this API key's share of the memory budget is exhausted, as opposed to the whole node's budget.
         is_key_limit: bool,
         /// The time until memory might be available.
         retry_after: Duration,
@@ -263,7 +266,7 @@ pub enum Error {
     /// Admission control rejected the request.
     #[error("{}", rejection_message(.0, &Subject::default()))]
     Rejected(Rejection),
-    /// The key stores are unreachable, and no cache layer has the API key.
+    /// The API key cannot be verified, because the key stores are unreachable and the key is not cached.
     #[error("The gateway cannot verify your API key because the key store is unavailable. Try again in 1 s.")]
     KeysUnavailable,
     /// This node's usage journal cannot be written. Nothing was sent upstream.
@@ -316,19 +319,21 @@ pub enum Error {
     /// The upstream request timed out. It is unknown whether the provider processed it.
     #[error("The request to the provider of this model timed out. Try again later.")]
     UpstreamTimeout,
-    /// The node was too slow to send the request within its admission, several times in a row.
+    /// The node is overloaded. Several times in a row, the request was admitted, but the admission expired before the
+    /// node could send the request upstream.
     #[error("This gateway node is overloaded and could not send the request in time. Try again in 1 s.")]
     NodeOverloaded,
     /// The node was short of CPU, and rejected the request without reading its body.
     #[error("This gateway node is overloaded and did not process the request. Try again in 1 s.")]
     Shed,
-    /// The provider had just closed the connection that the request used.
+    /// The provider closed the connection just as the request was sent on it, before any response arrived.
     #[error("The provider of this model closed the connection before responding. Try again.")]
     UpstreamClosed,
     /// The provider interrupted the response.
     #[error("The provider's response was interrupted before it was complete. Try again.")]
     UpstreamInterrupted,
-    /// The provider's response is unusable.
+    /// The provider's response is unusable. The value describes the defect, and completes the sentence "The provider's
+    /// response ...".
     #[error("The provider's response {0}. Try again, and contact an administrator if the problem persists.")]
     UpstreamBroken(&'static str),
     /// No marketplace supplier can serve this request or this caller.
@@ -337,16 +342,17 @@ pub enum Error {
         /// The reason why no supplier is available.
         reason: String,
     },
-    /// A buyer's pass or request signature is not valid for this gateway.
+    /// A marketplace buyer's pass (its access token) or request signature is not valid for this gateway.
     #[error("The marketplace pass was rejected. {}.", capitalize(reason.trim_end_matches('.')))]
     BadPass {
         /// The reason why the pass was rejected.
         reason: String,
     },
-    /// A buyer's pass has reached its spending limit.
+    /// A marketplace buyer's pass (its access token) has reached its spending limit.
     #[error("This marketplace pass has reached its spending limit. Request a new pass from the marketplace.")]
     PassSpent,
-    /// A buyer's response was cut off because one of the gateway's own requests needs the capacity.
+    /// The response to a marketplace buyer was cut off, because this gateway needs the capacity for one of its own
+    /// requests.
     #[error("The marketplace supplier stopped this request because it needs the capacity itself. Try again.")]
     Preempted,
     /// The gateway has hit an internal bug.
@@ -371,7 +377,8 @@ impl Error {
         Self::Invalid { message: message.into(), param: Some(param.into()) }
     }
 
-    /// Returns the message for the client, with the names and limits that `subject` adds.
+    /// Returns the error message for the client. Where relevant, the message includes the key, user, team and model
+    /// names and the limits in `subject`.
     pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
         match self {
             Self::Rejected(rejection) => rejection_message(rejection, subject),

@@ -19,9 +19,11 @@ pub struct Queue {
     pub longest: Duration,
 }
 
-/// A view of the state of the limits. All methods that return data read from memory and return immediately.
+/// A read-only view of the node's rate limits, queues and cluster health. All methods that return data read from memory
+/// and do not block.
 pub trait LimitStatus: Send + Sync {
-    /// Returns the tightest rate limit of each kind that applies to a caller in a pool.
+    /// Returns the tightest request rate limit and the tightest token rate limit that apply to a caller's requests to a
+    /// pool.
     fn rates(&self, _pool: &str, _tenants: &Tenants) -> Rates {
         Rates::default()
     }
@@ -51,19 +53,21 @@ pub trait LimitStatus: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the total number of grants that were possible only because of aging.
+    /// Returns the total number of queued requests that were admitted only because their long wait had raised their
+    /// priority (aging).
     fn starvation_prevented(&self) -> u64 {
         0
     }
 
-    /// Returns the longest time that a request known to the leader had waited when a lower-priority request in its pool
-    /// got a grant. Returns zero if this node has never been the leader.
+    /// Returns the worst priority inversion that this node has seen as the leader: the longest time that a request had
+    /// been queued when a lower-priority request in the same pool was admitted. Returns zero if this node has never
+    /// been the leader.
     fn inversion_max(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns the time since the node sent the last message that renewed its lease. An idle node lets its lease
-    /// expire.
+    /// Returns the age of this node's lease, which allows it to admit requests. The age is measured from when the node
+    /// sent its last successful renewal. An idle node lets its lease expire.
     fn lease_age(&self) -> Option<Duration> {
         None
     }
@@ -78,8 +82,8 @@ pub trait LimitStatus: Send + Sync {
         None
     }
 
-    /// Returns the total numbers of requests that were served from this node's own shares and without any limit, in
-    /// that order.
+    /// Returns two counts of the requests that this node served in degraded mode, without a lease: first those admitted
+    /// against its local share of the limits (fair share), then those admitted without any limit (fail open).
     fn served_without_lease(&self) -> (u64, u64) {
         (0, 0)
     }
@@ -89,8 +93,8 @@ pub trait LimitStatus: Send + Sync {
         true
     }
 
-    /// Returns the kinds of problems that need an operator's attention although the node is serving. They contain no
-    /// resource names.
+    /// Returns a short code for each kind of problem that needs an operator's attention even though the node is still
+    /// serving requests. The codes contain no resource names.
     fn warnings(&self) -> Vec<&'static str> {
         Vec::new()
     }
@@ -105,7 +109,8 @@ pub trait LimitStatus: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether the nodes' ledgers differ and no majority establishes which is correct.
+    /// Returns whether the nodes' copies of the replicated ledger have diverged, with no majority of nodes agreeing on
+    /// one version.
     fn ledgers_differ(&self) -> bool {
         false
     }
@@ -158,7 +163,7 @@ pub struct PoolGauge {
     pub pool: String,
     /// The pool's limits, as stored in the ledger.
     pub limits: PoolLimits,
-    /// The used part of each rate limit's burst, across all nodes.
+    /// The amount of each rate limit's burst capacity that is currently used, across all nodes.
     pub used: ByRate<u64>,
     /// The number of requests in flight across all nodes.
     pub in_flight: u64,

@@ -60,7 +60,8 @@ pub struct Metrics {
     pub token_accuracy: TokenAccuracy,
     tool_loops: [IntCounter; 2],
     overhead: Histogram,
-    /// The upstream time to the first byte and to the last byte, by target.
+    /// Two histograms of upstream latency, labeled by target: the time to the first byte, and the time to the last
+    /// byte.
     upstream: [HistogramVec; 2],
     outcomes: [IntCounter; 3],
     tokens: [IntCounter; 2],
@@ -225,7 +226,8 @@ impl Metrics {
         })
     }
 
-    /// Counts a request in which a tool call repeats.
+    /// Counts a request in which the same tool call repeats in a loop. `is_rejected` is whether the request was
+    /// rejected, as opposed to only triggering a warning.
     pub fn record_tool_loop(&self, is_rejected: bool) {
         self.tool_loops[usize::from(is_rejected)].inc();
     }

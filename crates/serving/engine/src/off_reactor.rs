@@ -11,19 +11,23 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::sync::Semaphore;
 
-/// The largest body that is hashed or parsed into a tree inline.
+/// The size in bytes of the largest body that is hashed or fully parsed directly on the async runtime. Larger bodies
+/// are processed on a blocking thread.
 const TREE_BYTES_MAX: usize = 256 << 10;
 
-/// The minimum size of a body that uses the lane for the largest bodies.
+/// The size in bytes from which a body counts as huge. Huge bodies have a separate concurrency limit, so that they do
+/// not delay smaller bodies.
 const HUGE_BODY_BYTES_MIN: usize = 4 << 20;
 
-/// The concurrency limits: one permit per CPU for large bodies, and half as many for the largest bodies.
+/// The semaphores that limit how many bodies are processed on blocking threads concurrently. The first is for large
+/// bodies and has one permit per CPU. The second is for huge bodies and has half as many.
 static LANES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     [Semaphore::new(processors), Semaphore::new((processors / 2).max(1))]
 });
 
-/// Returns whether a body is too large to scan inline.
+/// Returns whether a body is too large to scan directly on the async runtime, so that it must be scanned on a blocking
+/// thread.
 pub fn is_large(body: &Bytes) -> bool {
     body.len() > SMALL_BYTES_MAX
 }
@@ -36,8 +40,9 @@ pub async fn off_reactor<T: Send + 'static>(
     if body.len() > TREE_BYTES_MAX { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
-/// Runs `work` like [`off_reactor`], with a threshold for work that only scans a body's JSON or copies its strings.
-/// Such work is several times faster.
+/// Runs `work` on a body, inline if the body is small and on a blocking thread otherwise. Use it for work that only
+/// scans the JSON or copies strings. Such work is several times faster than parsing, so the size threshold is higher
+/// than in [`off_reactor`].
 pub async fn scan_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
@@ -45,8 +50,9 @@ pub async fn scan_off_reactor<T: Send + 'static>(
     if is_large(body) { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
-/// Runs `work` like [`off_reactor`], with a threshold for work that processes a body word by word, such as counting
-/// tokens or searching. Such work is many times slower.
+/// Runs `work` on a body, inline if the body is small and on a blocking thread otherwise. Use it for work that
+/// processes the text word by word, such as counting tokens or searching. Such work is many times slower than parsing,
+/// so the size threshold is lower than in [`off_reactor`].
 pub async fn analyze_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
@@ -54,7 +60,8 @@ pub async fn analyze_off_reactor<T: Send + 'static>(
     if body.len() > INLINE_BYTES_MAX { run_blocking(body, work).await } else { Ok(work(body)) }
 }
 
-/// Waits for as long as a large body that arrives now would wait for a thread.
+/// Waits until a worker thread is free to process a large body, without using the worker. Callers time this wait to
+/// measure the current queueing delay.
 pub(crate) async fn wait_for_worker() {
     drop(LANES[0].acquire().await);
 }

@@ -26,13 +26,16 @@ use throttle::{PAUSE_DELAY_US, Throttle};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// The number of body bytes that count as one additional unit of work.
+/// The number of request body bytes that add one unit to the request's estimated CPU cost.
 const BYTES_PER_UNIT: u64 = 16 << 10;
-/// The maximum cost of one request, which is half of the largest allowance.
+/// The cap on one request's estimated CPU cost, in units of work. It is half of the most that a throttle lets start in
+/// one pass through the runtime's task queue.
 const UNITS_MAX: u64 = 64;
-/// A round is not over while more than this many tasks that other threads woke are still waiting to run.
+/// The maximum number of tasks that can remain in Tokio's global queue when a throttle ends a round (one pass through
+/// the runtime's task queue). Tasks that other threads wake go to the global queue, so the round continues while more
+/// are waiting there.
 const REMOTE_TASKS_MAX: usize = 16;
-/// The time without a shed request after which an episode of shedding ends.
+/// The time after the last shed request at which a period of overload is considered over.
 const EPISODE_GAP_US: u64 = 60_000_000;
 const WAIT_BUCKETS: [f64; 9] = [0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
@@ -46,7 +49,8 @@ pub struct Overload {
     waits: Histogram,
 }
 
-/// The throttles of one runtime, indexed by [`Stage`]. Their queues share one capacity.
+/// The two overload throttles of one runtime, indexed by [`Stage`]. One limit on the number of queued requests applies
+/// to both together.
 struct Throttles([Throttle; 2]);
 
 impl Throttles {
@@ -74,29 +78,31 @@ struct Episode {
 #[derive(Debug)]
 pub struct ShedSummary {
     pub requests: u64,
-    /// The time since the first request of the episode was shed.
+    /// The time since the first request was shed in the current period of overload.
     pub since: Duration,
-    /// The name of the key with the most shed requests, and their number. The name is `None` for requests without a
-    /// valid key.
+    /// The name of the API key with the most shed requests, and how many of its requests were shed. The name is `None`
+    /// for requests without a valid key.
     pub top_key: (Option<Arc<str>>, u64),
 }
 
-/// The queue whose delay a throttle keeps short.
+/// The source of queueing delay that an overload throttle monitors. Each runtime has one throttle per stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The tasks of the runtime that serves the request.
+    /// The task queue of the async runtime that serves the request.
     Runtime,
-    /// The large bodies that wait for a worker thread.
+    /// The queue of large request bodies that are waiting for a worker thread.
     Workers,
 }
 
-/// Returns the stages that a request passes, in order. The worker stage is last, so that no other queue can release a
-/// burst onto the workers.
+/// Returns the throttling stages that a request with a body of this size must pass, in order. Only large bodies pass
+/// the worker stage. It comes last so that requests cannot pile up in a later queue and then reach the worker threads
+/// in a burst.
 fn stages_for_size(body_bytes: u64) -> &'static [Stage] {
     if body_bytes > INLINE_BYTES_MAX as u64 { &[Stage::Runtime, Stage::Workers] } else { &[Stage::Runtime] }
 }
 
-/// Returns the units of work of a request whose body has this length.
+/// Estimates a request's CPU cost from its body size: one unit of work, plus one for each `BYTES_PER_UNIT` bytes, up to
+/// `UNITS_MAX`.
 fn work_units(body_bytes: u64) -> u64 {
     (1 + body_bytes / BYTES_PER_UNIT).min(UNITS_MAX)
 }
@@ -133,13 +139,14 @@ impl Overload {
         stages_for_size(body_bytes).iter().find(is_full).map_or(Ok(()), |stage| Err(*stage))
     }
 
-    /// Records a request that is exempt from throttling. Each exempt request lets one throttled request start, so that
-    /// a flood of exempt requests cannot starve the others.
+    /// Records a request that bypassed overload throttling. Each such request allows one more throttled request to
+    /// start, so that a flood of exempt requests cannot starve the throttled ones.
     pub fn record_exempt(&self) {
         self.with_throttle(Stage::Runtime, Throttle::record_exempt);
     }
 
-    /// Waits until a request has passed `first` and the later stages, or is shed. Dropping the future leaves the queue.
+    /// Queues a request at the throttling stage `first` and then at each later stage, and returns whether the request
+    /// can start or is shed. Dropping the future removes the request from the queue.
     pub async fn wait(&self, class: Class, body_bytes: u64, first: Stage) -> Verdict {
         let arrived_us = boot_us();
         let cost = work_units(body_bytes);
@@ -168,7 +175,8 @@ impl Overload {
         *episode.by_key.entry(key_name).or_default() += 1;
     }
 
-    /// Summarizes the current episode, if a request was shed in the last minute.
+    /// Returns a summary of the requests that were shed in the current period of overload, or `None` if no request was
+    /// shed in the last minute.
     pub fn recently_shed(&self) -> Option<ShedSummary> {
         let now_us = boot_us();
         let episode = self.episode.lock();
@@ -180,12 +188,14 @@ impl Overload {
         })
     }
 
-    /// Returns whether requests have been waiting for CPU for longer than a burst lasts.
+    /// Returns whether the overload is sustained rather than a short burst, which means that some throttle's queue has
+    /// not been empty for at least two seconds.
     pub fn is_sustained(&self) -> bool {
         self.throttles.iter().any(|throttles| throttles.lock().0.iter().any(Throttle::has_standing_queue))
     }
 
-    /// Changes one of this runtime's throttles, and starts its rounds if it needs them.
+    /// Calls `change` on the current runtime's throttle for `stage`. If the throttle then needs queue delay
+    /// measurements, spawns the background task that provides them.
     fn with_throttle<T>(&self, stage: Stage, change: impl FnOnce(&mut Throttle) -> T) -> T {
         let shared = &self.throttles[cores::current_core()];
         let mut throttles = shared.lock();
@@ -202,7 +212,8 @@ impl Overload {
     }
 }
 
-/// Runs a throttle's rounds until nothing waits. A round is the time that this task spends in its runtime's queue.
+/// Repeatedly measures how long this task waits in the runtime's task queue, and reports each delay to the runtime's
+/// throttle as one round. Returns when the throttle has no more queued requests.
 async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
     let runtime = Handle::current().metrics();
     loop {
@@ -219,8 +230,8 @@ async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
     }
 }
 
-/// Runs the rounds of a [`Stage::Workers`] throttle until nothing waits. A round is the time that a large body would
-/// wait for a worker.
+/// Repeatedly measures how long a large body would wait for a worker thread, and reports each delay to the
+/// [`Stage::Workers`] throttle as one round. Returns when the throttle has no more queued requests.
 async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
     loop {
         let started_us = boot_us();

@@ -5,8 +5,8 @@ use crate::routing::{Pools, ResolvedModel, Target};
 use gateway_config::prices::{Price, Prices};
 use std::sync::Arc;
 
-/// Returns the name that a model has at its first target. Behind a pattern such as `openai/*`, the name lacks the
-/// provider's prefix even if the target receives it.
+/// Returns the upstream name of a model at its first target, for price lookups. If the model matched a pattern such as
+/// `openai/*`, the `openai/` prefix is removed, even if the target receives the name with the prefix.
 pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
     let name = found.pool.first_target().upstream_model(&found.model);
     let prefix = found.pool.label.split_once('/').filter(|(prefix, rest)| !prefix.contains('*') && rest.contains('*'));
@@ -14,14 +14,15 @@ pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
     bare.map(Arc::from).unwrap_or(name)
 }
 
-/// Returns the explicit or imported price of a request for `name`. The order is the requested name, the model behind an
-/// alias, the configured name or pattern, and the upstream name.
+/// Returns the manually set or imported price for a request to the model `name`. Looks for a price under these names,
+/// in order: the requested name, the model that an alias points to, the configured name or pattern, and the upstream
+/// name.
 pub fn explicit_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
     let by_name = [name, &found.model, &found.pool.label].into_iter().find_map(|name| prices.get(name));
     by_name.or_else(|| prices.get(&upstream_name(found))).filter(Price::is_known)
 }
 
-/// Returns the price that is set for one target as `MODEL@TARGET`.
+/// Returns the price that is set for a model at one specific target, under the name `MODEL@TARGET`.
 pub fn target_price(prices: &dyn Prices, found: &ResolvedModel, target: &Target) -> Option<Price> {
     [&found.model, &found.pool.label].into_iter().find_map(|name| prices.get(&format!("{name}@{}", target.name)))
 }
@@ -53,7 +54,8 @@ pub fn explicit_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) 
     prices.get(name).or_else(of_configured).or_else(behind_pattern).filter(Price::is_known)
 }
 
-/// Returns the list price of a model that `target` runs in addition to the requested model.
+/// Returns the built-in list price of a secondary model, which the provider runs in addition to the requested model
+/// while it serves a request. Returns `None` if list prices are disabled.
 pub fn secondary_list_price(prices: &dyn Prices, target: &Target, name: &str) -> Option<Price> {
     target.seller.as_ref().filter(|_| prices.uses_list_prices())?.price(name, name).cloned()
 }

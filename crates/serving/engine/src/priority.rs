@@ -44,7 +44,7 @@ impl Priorities {
     }
 }
 
-/// The priorities that schedules set for API keys and tiers.
+/// The priorities that time-based schedules currently assign to API keys and tiers.
 #[derive(Debug, Default)]
 pub struct ScheduledPriorities {
     /// Whether any scheduled priority is in effect. If not, requests skip the lookup.
@@ -53,7 +53,8 @@ pub struct ScheduledPriorities {
 }
 
 impl ScheduledPriorities {
-    /// Applies the schedules that are in effect. A key whose priority was set manually keeps that priority.
+    /// Replaces the stored priorities with those that the active schedules in `rules` assign. Skips any API key whose
+    /// priority has been overridden manually.
     pub fn set(&self, rules: &TimeRules) {
         let subjects = rules.rules().iter().flat_map(|rule| &rule.sets).map(|(subject, _)| subject);
         let active = subjects.filter_map(|subject| match rules.value(subject, TimedKind::Priority) {
@@ -131,7 +132,8 @@ pub fn max_wait(headers: &HeaderMap, default_wait: Duration, maximum: Duration) 
         .ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
 }
 
-/// Reads the priority header. `last` is the lowest configured priority, which ends the range that an error recommends.
+/// Parses the priority header, or returns `None` if it is absent. `last` is the number of the lowest configured
+/// priority, and is used only to show the valid range in the error message.
 fn requested_priority(headers: &HeaderMap, last: u8) -> Result<Option<u8>, Error> {
     let Some(value) = headers.get(const { HeaderName::from_static(HEADER) }) else { return Ok(None) };
     // A header value that is not text is treated as an invalid priority.

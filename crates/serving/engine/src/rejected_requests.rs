@@ -15,9 +15,10 @@ use store::usage::RequestId;
 
 /// The maximum number of rejected requests that are kept.
 const ENTRIES_MAX: usize = 10_000;
-/// The window in which rejections for the same reason form one burst.
+/// The time window in which rejections with the same API key, reason and limit owner are combined into one log line.
 const BURST_WINDOW: Duration = Duration::from_secs(10);
-/// The maximum number of bursts that are logged individually per window. The rest are summarized in one more line.
+/// The maximum number of log lines per `BURST_WINDOW` that each describe one group of similar rejections. The remaining
+/// groups are summarized in one more line.
 const LOG_LINES_MAX: usize = 9;
 
 /// A request that was rejected.
@@ -43,7 +44,8 @@ pub struct RejectedRequest {
     pub limit_owner: Option<Scope>,
 }
 
-/// The attributes that the requests of a burst share: key ID, reason and limit owner.
+/// The key by which similar rejections are grouped into one log line: the API key ID, the reason code, and the owner of
+/// the limit that was reached.
 type BurstKey = (Option<[u8; 16]>, &'static str, Option<Scope>);
 
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use ledger::model::{Dimension, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The scope in which all requests to marketplace suppliers are counted. It cannot collide with a team, because team
-/// IDs are random.
+/// The synthetic team scope against which all requests to marketplace suppliers are counted for the free tier limit. It
+/// cannot collide with a real team, because team IDs are random.
 pub const FREE_TIER: Scope = Scope { kind: ScopeKind::Team, id: *b"marketplace/free" };
 
 /// The reason that a request was not admitted.
@@ -13,14 +13,14 @@ pub const FREE_TIER: Scope = Scope { kind: ScopeKind::Team, id: *b"marketplace/f
 pub enum Rejection {
     /// The queue for the request's model and priority is full.
     QueueFull {
-        /// The limit that requires the longest wait.
+        /// The model limit that is the bottleneck, meaning the one for which the request would have to wait longest.
         dimension: Dimension,
         /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
     /// The request reached its maximum queue time.
     QueueTimeout {
-        /// The limit that requires the longest wait.
+        /// The model limit that is the bottleneck, meaning the one for which the request would have to wait longest.
         dimension: Dimension,
         /// The delay after which a retry may succeed.
         retry_after: Duration,
@@ -58,14 +58,16 @@ pub enum Rejection {
         /// The size of the request and the rate that it exceeds, if known.
         oversize: Option<Oversize>,
     },
-    /// The request's session was stopped, or will have too little left even after its running requests complete.
+    /// The request's session was stopped, or its remaining budget or token quota will be too small for the request even
+    /// after the session's running requests complete.
     SessionEnded {
         /// The name of the session.
         name: Arc<str>,
         /// A message that gives the cause and the fix.
         reason: String,
     },
-    /// A limit of the caller needs a newer cluster level than the one in effect.
+    /// One of the caller's limits uses a feature that the cluster cannot enforce until its rolling upgrade is
+    /// finalized.
     UpgradePending,
     /// This node cannot reach a majority of the cluster, or has left the Raft group.
     Unavailable {
@@ -83,7 +85,8 @@ pub struct Shortfall {
     pub needed: u64,
 }
 
-/// The tokens of a request that count toward a token rate limit that is too low for it.
+/// The token counts of a request that is too large for a token rate limit, together with that limit. They are shown in
+/// the error message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Oversize {
     /// The estimated input tokens.

@@ -24,14 +24,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The polling interval for a replica that has requests. All replicas are polled at the same instants, so that their
-/// readings share one log entry.
+/// The load polling interval for a replica that is serving requests, in microseconds. All replicas are polled at the
+/// same moments, so that their results can be batched into one Raft log entry.
 const TICK_US: u64 = 250_000;
 
-/// The polling interval for an idle replica, in ticks.
+/// The load polling interval for an idle replica, as a multiple of `TICK_US`.
 const IDLE_TICKS: u32 = 4;
 
-/// The health check intervals for a healthy and an unhealthy engine. Some engines generate a token for each check.
+/// The interval between health checks of a healthy replica. It is longer than for an unhealthy replica, because some
+/// inference engines generate a token for each check.
 const HEALTHY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const UNHEALTHY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -93,7 +94,7 @@ fn removal_changes(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + us
     found.into_iter().chain((set.wanted > 0).then_some(ReplicaChange::Wanted { replicas: 0, waiting: 0 }))
 }
 
-/// A model whose replicas are watched.
+/// The state of the leader's task that discovers and health-checks one model's replicas.
 struct ModelWatcher {
     app: Arc<App>,
     leader: Leader,
@@ -140,7 +141,8 @@ impl ModelWatcher {
         self.with_set(|set| set.rows.get(&id).map(read))?
     }
 
-    /// Proposes a change to the ledger. If the proposal fails, the next pass detects the same change again.
+    /// Proposes a change to this model's replicas to the replicated ledger. A failure is only logged, because the next
+    /// poll detects the same change and proposes it again.
     async fn propose(&self, change: ReplicaChange) {
         if let Err(error) = self.leader.propose(vec![Op::Replicas { pool: self.pool.label.clone(), change }]).await {
             tracing::debug!(%error, "failed to share the list of replicas with the cluster");
@@ -177,8 +179,9 @@ impl ModelWatcher {
         self.propose(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
     }
 
-    /// Publishes the desired replica count, which is the peak demand within `keep_ms`. `peaks` contains the samples
-    /// that can still become that peak.
+    /// Writes the model's desired replica count to the ledger if it has changed. The count is the highest demand in the
+    /// last `keep_ms`, which delays scaling down. `peaks` stores the recent (time, replicas needed) samples between
+    /// calls.
     async fn publish_desired_count(&self, peaks: &mut VecDeque<(Instant, u32)>) {
         let stamp = self.leader.stamp();
         let queues = self.leader.queue_depths();

@@ -10,8 +10,8 @@ use reqwest::Url;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The number of polls for a replica's ledger entry, and the delay between them. A grant can arrive before the entry
-/// that describes its replica.
+/// The maximum number of times to look up a replica in this node's copy of the ledger, `POLL_INTERVAL` apart. A request
+/// can be assigned to a replica before that replica's entry has been replicated to this node.
 const POLLS_MAX: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -79,8 +79,8 @@ impl Replicas {
         self.with_set(pool, |set| set.wanted).unwrap_or(0)
     }
 
-    /// Resolves the address of the replica that the ledger chose. If the ledger chose none because limits are not being
-    /// enforced, picks a random ready replica.
+    /// Returns the address of the replica `chosen`, which admission assigned to the request. If `chosen` is `None`
+    /// because limits are not being enforced, picks a random ready replica. Returns `None` if no such replica is found.
     pub async fn locate(
         &self,
         pool: &str,

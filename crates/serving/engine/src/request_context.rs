@@ -43,24 +43,27 @@ pub struct RequestContext {
     pub is_codex: bool,
     /// The request body, if it was read before the pipeline started.
     pub body: Option<Bytes>,
-    /// The reporting tag that the client supplied. A rule rejects the request if the tag is invalid.
+    /// The optional tag that the client supplied to label the request in usage reports. It is an error if the tag is
+    /// invalid, in which case a later check rejects the request.
     pub tag: Result<Option<Arc<str>>, InvalidTag>,
     /// The requested model, once it is known to exist.
     pub model: Option<Arc<str>>,
     pub session_id: Option<[u8; 16]>,
     pub pool: Option<Arc<str>>,
     pub provider: Option<Arc<str>>,
-    /// The provider's request ID for the latest attempt, which the provider's support asks for.
+    /// The ID that the provider assigned to the latest upstream attempt. The provider's support team needs it to
+    /// investigate a request.
     pub provider_request_id: Option<HeaderValue>,
     /// The time from requesting capacity to the admission decision.
     pub wait: Duration,
     /// Whether the request waited for capacity, rather than only for the admission decision.
     pub was_queued: bool,
     pub queue_position: Option<u32>,
-    /// The latest admission decision, kept until an attempt or a rejection records it.
+    /// The latest admission decision. It is kept here until it is written to the journal together with an upstream
+    /// attempt or a rejection.
     pub decision: Option<Box<Decision>>,
     pub quota_remaining: Option<u64>,
-    /// The smallest remaining budget, in nano-USD.
+    /// The smallest remaining amount among the budgets that apply to the request, in nano-USD.
     pub budget_remaining: Option<u64>,
     /// The session's remaining budget in nano-USD and its remaining tokens.
     pub session_remaining: Option<[Option<u64>; 2]>,
@@ -70,9 +73,10 @@ pub struct RequestContext {
     pub scheduled_wall_us: Option<u64>,
     /// The request fields that were dropped because the model does not support them.
     pub dropped_fields: Vec<Cow<'static, str>>,
-    /// The request's options that are meant for another gateway and have no equivalent here.
+    /// The options in the request that are specific to another LLM gateway product and have no equivalent in this
+    /// gateway.
     pub unsupported_options: Vec<String>,
-    /// The parts of the request that had to be changed for the model.
+    /// The names of the request fields that had to be changed so that the model accepts the request.
     pub changed_fields: Vec<&'static str>,
     /// The guardrail matches in the request.
     pub findings: Findings,
@@ -80,11 +84,13 @@ pub struct RequestContext {
     pub firewall_version: u64,
     /// The response cache outcome, if caching is enabled for the caller.
     pub cache: Option<&'static str>,
-    /// The number of times that the last tool call repeats, if it is high enough for a warning.
+    /// The number of times that the conversation's last tool call has been repeated. It is set only if the count is
+    /// high enough to warn about a tool call loop.
     pub tool_loop: Option<u32>,
     /// The time spent waiting for the client's body and for the upstream, which is not gateway overhead.
     pub external_us: u64,
-    /// Whether an upstream was called. If so, the end of that attempt counts as the end of the request.
+    /// Whether the request was sent upstream. If it was, the end of the request is recorded when the upstream attempt
+    /// ends.
     pub was_sent: bool,
     /// Whether the caller was charged for an attempt that produced no response for the client.
     pub was_charged: bool,
@@ -92,8 +98,8 @@ pub struct RequestContext {
     pub trace: Option<Arc<RequestTrace>>,
     /// The marketplace deal, if the response is bought or sold.
     pub deal: Option<Deal>,
-    /// Whether an upstream has been called for a stream. From then on, the client can receive headers and pings before
-    /// the response.
+    /// A flag that is set once a streaming request has been sent upstream. From then on, the gateway can send response
+    /// headers and keepalive pings to the client while it waits for the upstream response.
     pub called: CalledFlag,
 }
 
@@ -147,7 +153,8 @@ impl RequestContext {
         self.gateway_time_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// Collects the subject of `error` from memory, without I/O.
+    /// Returns the details that the message for `error` can show: the names of the API key, user, team and model, and
+    /// the limits that were reached. Does no I/O.
     pub fn subject(&self, admission: &Admission, error: &Error) -> Subject<'_> {
         let caller = self.caller.as_deref();
         let limits = match (error, caller) {

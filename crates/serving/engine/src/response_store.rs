@@ -39,10 +39,10 @@ use tokio::sync::watch;
 const HOUR_US: u64 = 3_600_000_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The placeholder status that marks an encrypted response.
+/// The fake HTTP status in the plaintext head of a response file that marks the rest of the file as encrypted.
 const ENCRYPTED_STATUS: u16 = 0;
 
-/// The delay before a failed proposal is retried.
+/// The delay before a failed Raft proposal to claim or release an idempotency key is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The time for which a request retries the claim on its idempotency key while there is no leader.
@@ -50,13 +50,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// It covers an election at the largest supported distance between nodes (150 ms), and never cancels a proposal.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The maximum time that a response waits for its idempotency key to be released.
+/// The maximum time to delay a response while its idempotency key is being released.
 ///
 /// One decision by the leader takes under 400 ms at the largest supported distance (150 ms), and a slower release
 /// continues in the background.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An idempotency key and the hash of its request, in the form that the ledger compares.
+/// Identifies a request that has an idempotency key. The ledger compares `key` to detect a retry, and `request_hash` to
+/// detect that the key was reused for a different request.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyedRequest {
     /// The ID of the API key that sent the request.
@@ -116,10 +117,11 @@ pub struct ResponseStore {
     retention_hours: u64,
     bytes_max: usize,
     disk_space: DiskSpace,
-    /// This node's requests that hold or are claiming an idempotency key. Each request drops its sender when it
-    /// finishes.
+    /// The requests on this node that hold or are claiming an idempotency key, by request ID. Each channel closes when
+    /// its request finishes, which wakes the tasks that are waiting for the response.
     running: Mutex<HashMap<[u8; 16], watch::Receiver<()>>>,
-    /// The number of cache misses. `is_full` records whether the cache has reached its limit on claims.
+    /// The number of response cache misses so far. Every `MISSES_PER_RECOUNT` misses, the ledger's claims are recounted
+    /// to update `is_full`.
     misses: AtomicUsize,
     is_full: AtomicBool,
 }
@@ -138,7 +140,8 @@ fn first_version() -> u8 {
     1
 }
 
-/// A stored response. The serialized form contains only the head.
+/// A response that is stored for idempotent replay or for the response cache. Serde serializes only the metadata and
+/// headers, because the body is written to the file separately.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SavedResponse {
     #[serde(default = "first_version")]
@@ -154,7 +157,7 @@ pub struct SavedResponse {
     body: Vec<u8>,
 }
 
-/// Reads the owner of a response from the first bytes of its file.
+/// Extracts the ID of the API key that owns a stored response from the first bytes of the response's file.
 pub(crate) fn parse_owner(bytes: &[u8]) -> Option<Owner> {
     const OWNER_FIELD: &[u8] = br#""owner":""#;
     let head = bytes.get(4..)?.split(|byte| *byte == b'\n').next()?;
@@ -164,7 +167,8 @@ pub(crate) fn parse_owner(bytes: &[u8]) -> Option<Owner> {
 }
 
 impl SavedResponse {
-    /// Creates a stored response from the head of the response to `request`.
+    /// Creates a `SavedResponse` with the status and headers in `head` and an empty body. `request` is the ID of the
+    /// request that produced the response.
     pub fn from_head(head: &response::Parts, request: RequestId) -> Self {
         let text =
             |(name, value): (&HeaderName, &HeaderValue)| Some((name.to_string(), value.to_str().ok()?.to_owned()));
@@ -189,8 +193,8 @@ impl SavedResponse {
         response
     }
 
-    /// Encodes the response as a file: a 4-byte little-endian CRC-32 of the rest, the head as one line of JSON, and the
-    /// body.
+    /// Returns the contents of the response's file: a 4-byte little-endian CRC-32 of everything after it, the status,
+    /// headers and metadata as one line of JSON, and `body`.
     fn encode(&self, body: &[u8]) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; 4];
         serde_json::to_writer(&mut bytes, self)?;
@@ -280,7 +284,8 @@ impl ResponseStore {
         Ok(bytes.as_deref().and_then(SavedResponse::decode))
     }
 
-    /// Returns the path of a request's response file. A request ID starts with the wall clock time in milliseconds.
+    /// Returns the path of a request's response file. Files are grouped into one directory per hour, based on the
+    /// millisecond timestamp at the start of the request ID.
     fn path(&self, request: ResponseFileId) -> PathBuf {
         let millis = request[..6].iter().fold(0u64, |millis, byte| millis << 8 | u64::from(*byte));
         self.folder.join((millis * 1_000 / HOUR_US).to_string()).join(hex::encode(request))
@@ -311,8 +316,8 @@ impl raft::ResponseSource for ResponseStore {
     }
 }
 
-/// Encrypts an encoded response if this process has encryption enabled. The result is a plaintext head that identifies
-/// the owner, followed by the whole encrypted response.
+/// Encrypts the encoded response `bytes`, or returns them unchanged if encryption is disabled. The encrypted file
+/// starts with plaintext metadata that identifies the owning API key, followed by the ciphertext of the whole response.
 fn encrypt(response: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     if !encryption::is_enabled() {
         return Ok(bytes);
@@ -328,7 +333,8 @@ fn encrypt(response: &SavedResponse, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     head.encode(&encryption::encrypt(&response.request, &bytes))
 }
 
-/// Decrypts a response file if necessary, producing the form that other nodes receive.
+/// Decrypts the contents of a response file, or returns them unchanged if they are not encrypted. Returns `None` if
+/// decryption fails. Responses are sent to other nodes in this decrypted form.
 fn decrypt(bytes: Vec<u8>) -> Option<Vec<u8>> {
     match SavedResponse::decode(&bytes) {
         Some(SavedResponse { status: ENCRYPTED_STATUS, request, body, .. }) => encryption::decrypt(&request, body).ok(),
@@ -385,7 +391,8 @@ pub struct ResponseClaim {
     owner: Owner,
     key: [u8; 16],
     request: RequestId,
-    /// The sender whose receivers the waiting requests hold.
+    /// The sender of a channel that is never written to. Dropping it wakes the requests that are waiting for this
+    /// response.
     _running: watch::Sender<()>,
 }
 

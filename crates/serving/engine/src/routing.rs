@@ -56,11 +56,11 @@ pub use supplier::{HeldPass, Supplier, full_price};
 use tokio::time::Instant;
 use typical_output::TypicalOutput;
 
-/// The minimum number of output tokens that must fit in the context. With less room, the client must be told that the
-/// conversation is too long.
+/// The minimum number of output tokens that must still fit in the context window after the prompt. If fewer fit, the
+/// request is rejected as too long instead of getting a tiny output limit.
 const OUTPUT_TOKENS_MIN: u64 = 1_024;
 
-/// The upstream capacity behind a model.
+/// A configured model or wildcard pattern, with the upstream targets that serve it and its routing settings and limits.
 #[derive(Debug)]
 pub struct Pool {
     /// The model's name or wildcard pattern.
@@ -83,7 +83,8 @@ pub struct Pool {
     pub(crate) sticky_targets: StickyTargets,
     /// Whether the pool has a marketplace target.
     pub has_marketplace_target: bool,
-    /// The account history shared by all pools. It is set only if a target of this pool has an account.
+    /// Tracks which provider account last served each conversation, so that signed reasoning blocks go back to the same
+    /// account. All pools share one tracker. It is `None` if no target of this pool has an `account` configured.
     pub accounts: Option<Arc<ConversationAccounts>>,
     /// The maximum number of input and output tokens combined.
     pub context_max: Option<u64>,
@@ -102,24 +103,26 @@ pub struct Pool {
 pub struct Target {
     /// The target's name, which targets in several pools can share.
     pub name: Arc<str>,
-    /// The ledger pool that tracks the target's own limits, if it has any.
+    /// The name under which the ledger tracks the limits that are configured for this target alone, or `None` if the
+    /// target has no such limits.
     pub own_pool: Option<Arc<str>>,
-    /// The ledger pool that tracks the rate limits reported by the provider.
+    /// The name under which the ledger tracks the rate limits that the provider reports for this target.
     pub(crate) provider_pool: Arc<str>,
-    /// The percentage at which tokens read from the provider's prompt cache count toward limits.
+    /// The percentage of cached input tokens (those read from the provider's prompt cache) that counts toward rate
+    /// limits.
     pub cached_percent: u8,
     /// The target's API format.
     pub dialect: Dialect,
     /// The provider account that the API key belongs to, if known.
     pub(crate) account: Option<Account>,
     pub(crate) api: Api,
-    /// The location at which the target is called.
+    /// Where requests to the target are sent: an HTTP base URL, this process, or a marketplace supplier.
     pub address: TargetLocation,
     /// The cloud-specific settings, if the target is hosted at a cloud provider.
     pub cloud: Option<Box<CloudSettings>>,
     /// The geographic location at which the target runs inference.
     pub location: Location,
-    /// The provider whose list prices can apply.
+    /// The provider whose built-in list prices apply to this target, if known.
     pub seller: Option<Seller>,
     /// The upstream model name, if it differs from the requested name. A `*` is replaced by the text that the pool's
     /// wildcard matched.
@@ -127,16 +130,18 @@ pub struct Target {
     /// The text before and after the `*` in the pool's pattern.
     wildcard_affixes: Option<(Box<str>, Box<str>)>,
     pub output_field: &'static str,
-    /// Whether the target is OpenAI or a cloud with the same contract, and so supports both OpenAI APIs. A relay
-    /// supports only what `api` specifies.
+    /// Whether the target is OpenAI itself or a cloud that hosts OpenAI's API, and so supports both Chat Completions
+    /// and Responses. Other OpenAI-compatible servers support only the API in the `api` field.
     is_at_openai: bool,
-    /// The host under which the target is looked up in the model table.
+    /// The host name that is used to look up model capabilities in the built-in model table. For OpenAI models hosted
+    /// at a cloud, this is OpenAI's host.
     host: Option<Box<str>>,
     /// The client headers that are forwarded in addition to the standard headers of the API format.
     pub(crate) client_headers: Vec<HeaderPattern>,
     /// The model's capabilities as configured by the operator.
     profile_overrides: ProfileOverrides,
-    /// The cached profile of the first model that was requested.
+    /// Caches the first capability profile that was looked up, together with the wire format and model name that it is
+    /// for.
     cached_profile: OnceLock<(Wire, Box<str>, Profile)>,
     /// The rate limit state that the provider has reported.
     pub pacer: Pacer,
@@ -146,7 +151,8 @@ pub struct Target {
     pub failures: FailureStats,
     /// The target's response times, and whether it is responding at all.
     pub responsiveness: Responsiveness,
-    /// The callers that the target rejected with 403.
+    /// Tracks the callers that recently received a 403 from this target, to detect when the gateway's own provider API
+    /// key is at fault.
     pub forbidden: ForbiddenCallers,
     /// The supplier, if the target was discovered through the marketplace.
     pub supplier: Option<Supplier>,
@@ -157,7 +163,7 @@ pub struct Target {
 pub enum TargetLocation {
     /// The target runs in this process.
     Loopback,
-    /// The target is any supplier that the marketplace finds.
+    /// The target is a placeholder for a supplier that is discovered through the marketplace when a request arrives.
     Marketplace,
     /// The target is at a base URL. The URL's query string is sent with every request.
     Http {
@@ -269,7 +275,8 @@ impl Pool {
         (left >= OUTPUT_TOKENS_MIN).then_some(left)
     }
 
-    /// Returns the model's context window and its maximum output, in tokens, where known.
+    /// Returns the context window size and the maximum output of the model `name`, in that order and in tokens. Each is
+    /// `None` if it is unknown.
     pub fn model_limits(&self, name: &str) -> (Option<u64>, Option<u64>) {
         let (context, output) = self.profile(name).limits();
         (self.context_max.or(context), output)
@@ -282,7 +289,7 @@ impl Pool {
         target.profile(Wire::Chat, wire, &target.upstream_model(&name.into())).1
     }
 
-    /// Returns the policy that selects the prompts that Anthropic is asked to cache.
+    /// Returns the policy that decides for which prompts the gateway enables Anthropic's prompt caching.
     pub fn caching_policy(&self) -> PromptCaching<'_> {
         match self.cache {
             gateway_config::Cache::Auto => PromptCaching::Auto(&self.prompt_prefixes),
@@ -301,18 +308,21 @@ impl Pool {
         self.rotation.set_weights(|target| set(&self.targets[target].name));
     }
 
-    /// Returns the next request's position in the rotation.
+    /// Advances the pool's weighted round-robin counter, and returns the position at which the next request starts
+    /// looking for a target.
     pub(crate) fn next_position(&self) -> usize {
         self.rotation.next_position()
     }
 
-    /// Returns the index of a conversation's home target, which is the same on every node.
+    /// Returns the index of the target that a conversation prefers, so that it can reuse the provider's prompt cache.
+    /// The choice depends on the conversation's hash, so every node picks the same target.
     pub(crate) fn home_target(&self, conversation_hash: u64) -> Option<usize> {
         let targets = self.targets.iter().zip(&self.weights).map(|(target, &weight)| (&*target.name, weight));
         home_target::choose(conversation_hash, targets)
     }
 
-    /// Returns the target indexes in the order in which a request at position `position` tries them.
+    /// Returns the indexes of the pool's targets in the order in which to try them, starting at `position` in the
+    /// weighted round-robin cycle.
     pub fn rotation(&self, position: usize) -> impl Iterator<Item = usize> + '_ {
         self.rotation.order_from(position)
     }
@@ -335,8 +345,8 @@ impl Target {
             || self.location.is_regional(&self.upstream_model(model))
     }
 
-    /// Returns the format in which the target accepts a request that arrived as `wire`, or `None` if it does not
-    /// support such requests.
+    /// Returns the wire format in which to send this target a request that the client sent in the format `wire`.
+    /// Returns `None` if the target does not support that kind of request.
     pub fn wire(&self, wire: Wire) -> Option<Wire> {
         match (self.dialect, self.api) {
             (Dialect::Loopback, _) if wire.is_embedding() => None,
@@ -374,7 +384,8 @@ impl Target {
         Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
-    /// Returns the outgoing format and the model's profile for a request that is translated from `client_wire` to `to`.
+    /// Returns the wire format to send upstream and the model's capability profile in that format. `client_wire` is the
+    /// format that the client used, and `to` is the format that the target would normally receive.
     ///
     /// The format can differ from `to`, because OpenAI serves some models better through its Responses API.
     pub fn profile(&self, client_wire: Wire, to: Wire, model: &str) -> (Wire, Profile) {
@@ -385,8 +396,8 @@ impl Target {
         (to, profile)
     }
 
-    /// Returns a model's profile for the format `wire`. Most targets serve one model in one format, so the first lookup
-    /// is cached.
+    /// Returns the capability profile of `model` in the wire format `wire`. The first lookup is cached, because most
+    /// targets serve only one model in one format.
     fn profile_for_wire(&self, wire: Wire, model: &str) -> Profile {
         if let Some(profile) = self.profile_overrides.get(wire) {
             return profile;
@@ -396,7 +407,8 @@ impl Target {
         if *usual_wire == wire && **usual_model == *model { *profile } else { lookup() }
     }
 
-    /// Returns whether the status of a response to `caller` means that the provider rejects the gateway's own API key.
+    /// Returns whether an upstream `status` means that the provider rejects the gateway's own API key. A 401 always
+    /// does. A 403 is recorded for `caller`, and counts only once several different callers have received one.
     pub fn is_key_rejection(&self, status: StatusCode, caller: [u8; 16]) -> bool {
         match status {
             StatusCode::UNAUTHORIZED => true,

@@ -7,11 +7,13 @@ use crate::routing::{Cause, Target, UnprocessedReason};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
-/// The final check that a request must pass before it is sent.
+/// The check that runs immediately before a request is sent upstream. It verifies that the request's admission has not
+/// expired and that the target's circuit breaker still allows the call.
 #[derive(Clone, Debug)]
 pub struct SendGate(Arc<Mutex<GateState>>);
 
-/// The state that a request needs to pass the gate. It is kept until the upstream request has finished.
+/// The admission permit, target and circuit breaker state that `SendGate` checks before a request is sent upstream. It
+/// is kept until the upstream request has finished.
 #[derive(Debug)]
 pub struct GateState {
     /// The request's admission, or `None` after the upstream request has finished.
@@ -21,14 +23,15 @@ pub struct GateState {
     pub probe: Option<Probe>,
     pub circuits: Circuits,
     pub target: Arc<Target>,
-    /// Whether the request failed together with another one that has already counted toward the circuit breaker.
+    /// Whether the request failed because of a broken connection that another request has already counted toward the
+    /// circuit breaker.
     pub is_duplicate_failure: bool,
 }
 
-/// The result of a request's check at the gate.
+/// The result of the final admission and circuit breaker check that runs just before a request is sent upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateStatus {
-    /// The request has not reached the gate yet.
+    /// The final check before sending has not run yet.
     Pending,
     /// The request has been sent.
     Passed,
@@ -50,7 +53,8 @@ impl GateState {
 }
 
 impl SendGate {
-    /// Creates a gate that the request has not reached yet.
+    /// Creates the pre-send check for an admitted request to `target`, in the `Pending` state. `probe` allows the
+    /// request even though the target's circuit breaker is open.
     pub fn new(permit: AdmissionPermit, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
         let state = GateState {
             permit: Some(permit),
@@ -75,7 +79,8 @@ impl SendGate {
         state.status == GateStatus::Passed
     }
 
-    /// Checks in advance whether the request can no longer pass. If so, the request is recorded as stopped at the gate.
+    /// Returns whether the request can no longer be sent, because its admission has expired or the target's circuit
+    /// breaker has opened. If so, also records the reason in the gate's status.
     pub(crate) fn has_closed(&self) -> bool {
         let state = self.lock();
         let is_open = state.may_call() && state.permit.as_ref().is_some_and(AdmissionPermit::is_fully_valid);
@@ -90,8 +95,8 @@ impl SendGate {
         state.status = GateStatus::Unprocessed(reason);
     }
 
-    /// Gives up on a request that the upstream keeps rejecting without processing it. This counts as a connection
-    /// failure.
+    /// Stops resending a request that the upstream keeps refusing without processing it, and records a connection
+    /// failure for the target.
     pub fn give_up_resending(&self) {
         let mut state = self.lock();
         let message = match state.status {
@@ -107,12 +112,14 @@ impl SendGate {
         state.status = GateStatus::Pending;
     }
 
-    /// Keeps the request's failure from counting toward the circuit breaker, because one broken connection counts once.
+    /// Excludes this request's failure from the circuit breaker's count. Used when one broken connection fails several
+    /// requests, so that it counts as a single failure.
     pub(crate) fn mark_duplicate_failure(&self) {
         self.lock().is_duplicate_failure = true;
     }
 
-    /// Passes a request that already has a response, from a provider's batch service or from opening a WebSocket.
+    /// Marks the request as sent without checking its admission or the circuit breaker. Use this for a request that
+    /// already has a response, from a provider's batch service or from opening a WebSocket.
     ///
     /// The checks are skipped because the request's usage must be recorded in any case.
     pub fn pass_responded(&self) {

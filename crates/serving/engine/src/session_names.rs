@@ -19,7 +19,8 @@ const AGENT_SESSION_HEADERS: [&str; 5] =
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// Returns the display name of a session. A shared daily session is named after its date.
+/// Returns the display name of a session. The per-day session that collects requests without a session name is shown as
+/// `shared-YYYY-MM-DD`.
 pub fn display_name(session: &SessionView) -> String {
     let Some(day) = session.shared_day else { return session.name.to_string() };
     let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_PER_DAY).ok());
@@ -29,7 +30,8 @@ pub fn display_name(session: &SessionView) -> String {
 /// The session settings that a request specifies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestedSession {
-    /// The session name. Requests without a name use the shared daily session.
+    /// The session name, or `None` if the request specifies none. All requests without a name on the same day share one
+    /// session.
     pub(crate) name: Option<Arc<str>>,
     /// The name of the parent session.
     pub(crate) parent: Option<Arc<str>>,
@@ -40,8 +42,8 @@ pub struct RequestedSession {
 }
 
 impl RequestedSession {
-    /// Reads the terms of a batch from the request that creates it: the parent session, and the batch's budget and
-    /// token limit. All other terms are left at their defaults.
+    /// Reads a new batch's parent session, budget and token limit from the session headers of the request that creates
+    /// the batch. All other batch parameters keep their defaults.
     ///
     /// # Errors
     ///
@@ -64,7 +66,8 @@ impl RequestedSession {
         })
     }
 
-    /// Reads the session from the headers, falling back to the user ID in the body.
+    /// Reads the session name and limits from the request headers. If no header specifies a session, tries to extract
+    /// the name from the user ID in the request body, which `user` returns.
     ///
     /// # Errors
     ///

@@ -38,13 +38,15 @@ pub enum AttributeValue {
     StaticText(&'static str),
     Request(RequestId),
     Number(u64),
-    /// Prompt or response content, which supplies its own attribute names.
+    /// A captured request or response body. On export, it expands into `gen_ai.*` attributes, and the name that it is
+    /// paired with is ignored.
     Content(Arc<Content>),
 }
 
 pub(crate) type Attribute = (&'static str, AttributeValue);
 
-/// The name of a span: an operation and an optional subject.
+/// The two parts of a span's name: the operation and an optional subject, such as the model. They are joined with a
+/// space on export.
 pub(crate) type SpanName = (&'static str, Option<Arc<str>>);
 
 /// The kind of a span, with the numeric values that OTLP defines.
@@ -168,7 +170,8 @@ struct RequestSpanData {
     name: Option<SpanName>,
     attributes: Vec<Attribute>,
     is_error: bool,
-    /// The client's API format, if the response is to be captured in the trace.
+    /// The client's API format, which is needed to parse the captured response body. It is `None` if the response must
+    /// not be captured.
     response_wire: Option<Wire>,
     content: Vec<Attribute>,
 }
@@ -279,7 +282,8 @@ impl CallTrace {
         self.operation
     }
 
-    /// Ends the span. A stream gets an additional child span that starts at its first byte.
+    /// Ends and exports the span of the upstream call. For a streamed response, also exports a `stream` child span that
+    /// covers the time from the first byte to the end.
     pub fn end(self, model: Arc<str>, attributes: Vec<Attribute>, is_stream: bool, is_error: bool) {
         let Self { request, id, started_us: began_us, operation, first_byte_us } = self;
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
@@ -291,7 +295,8 @@ impl CallTrace {
     }
 }
 
-/// Parses a `traceparent` header of the form `00-TRACE-PARENT-FLAGS`. Later versions start with the same fields.
+/// Parses a W3C `traceparent` header of the form `00-TRACE-PARENT-FLAGS`, and returns the trace ID, the parent span ID
+/// and whether the trace is sampled. Later header versions are accepted too, because they start with the same fields.
 fn parse_traceparent(header: &str) -> Option<([u8; 16], u64, bool)> {
     let mut parts = header.trim().split('-');
     let version = parts.next()?;

@@ -5,7 +5,8 @@ use crate::error::Error;
 use crate::request_context::RequestContext;
 use store::usage::{UnsentReason, UnsentRequest};
 
-/// Counts a model request that ends with this error, unless a provider received it.
+/// Counts a failed model request for the usage reports if it was never sent to a provider. Requests that were sent have
+/// a usage record instead, and capability probes are ignored.
 pub fn count(app: &App, context: &RequestContext, error: &Error) {
     if context.was_sent || context.is_probe {
         return;

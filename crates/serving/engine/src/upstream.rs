@@ -90,8 +90,9 @@ impl Client {
         })
     }
 
-    /// Sends a request to `path` with the headers from [`for_target`], if it passes its gate, and waits for the
-    /// response head.
+    /// Sends a request to `path` at the upstream and waits for the response headers. The request is sent only if `gate`
+    /// confirms that its admission is still valid and the target can be called. `headers` must come from
+    /// [`for_target`].
     ///
     /// Dropping the future cancels the request. If the provider rejects a new API key, the previous key is tried
     /// immediately.
@@ -146,8 +147,8 @@ impl Client {
     }
 }
 
-/// Records the rate limits and credit status that a response reports. Credit errors from marketplace suppliers are
-/// ignored, because the gateway has no account with them.
+/// Updates the target's pacer with the rate limits or out-of-credit error that a response reports. Out-of-credit errors
+/// from marketplace suppliers are ignored, because the gateway has no account with them.
 fn record_rate_limits(target: &Target, response: &mut UpstreamResponse) {
     let now = Instant::now();
     if target.supplier.is_some() {

@@ -9,11 +9,13 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The number of times to query a node that has not reached an index yet.
+/// The maximum number of times to query a node for its ledger digest at a log index. Retries give a lagging node time
+/// to reach that index.
 const ATTEMPTS_MAX: u32 = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The nemesis that backs up the ledger to a file.
+/// The nemesis that backs up the ledger (the replicated cluster state) to a file, and checks that the backup's digest
+/// matches every node's digest at the same log index.
 pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
     name: "backup",
     description: "a backup is taken and read back; its digest must match every node's digest at the same index",
@@ -49,7 +51,7 @@ pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
     },
 };
 
-/// Takes a backup and returns its file and the command's output.
+/// Takes a backup with the `cluster backup` command. Returns the path of the backup file and the command's JSON output.
 pub(super) async fn take(injection: &Injection<'_>) -> anyhow::Result<(PathBuf, Value)> {
     let file = injection.env.db.dir()?.join(format!("{}.backup", injection.fault));
     let name = file.to_str().context("the run's folder name is not valid UTF-8")?;
@@ -58,7 +60,8 @@ pub(super) async fn take(injection: &Injection<'_>) -> anyhow::Result<(PathBuf, 
     Ok((file, output))
 }
 
-/// Returns the digest of a node's ledger at an index, computed from the node's own log.
+/// Returns the digest (hash) that the ledger state of `node` had at Raft log index `index`. The node computes the
+/// digest from its own log.
 async fn digest_at(injection: &Injection<'_>, node: &Node, index: &Value) -> anyhow::Result<Value> {
     let mut last = String::new();
     for _ in 0..ATTEMPTS_MAX {

@@ -42,7 +42,8 @@ pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     },
 };
 
-/// Returns the output of a TLS handshake between two nodes, including the certificate that `to` presents.
+/// Connects to node `to` with `openssl s_client`, using the client certificate of node `from`. Returns the command's
+/// output, which includes the certificate that `to` presents.
 async fn handshake_output(injection: &Injection<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
     let fabric = &injection.env.db.fabric;
     let dir = fabric.certificates().context("peers do not use certificates in this run")?;

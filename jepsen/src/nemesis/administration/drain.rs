@@ -33,7 +33,8 @@ fn path(node: &Node) -> String {
     format!("/cluster/members/{}/drain", node.member())
 }
 
-/// Drains a node. Once the node reports that it is not ready, clients use other nodes until the node is released.
+/// Drains `node` and waits until the drain completes. Once the node reports that it is not ready, test clients use
+/// other nodes until the nemesis releases its claim on the node.
 pub(super) async fn drain(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
     send_with_retry(injection, Method::PUT, &path(node), Some(&json!({}))).await?;
     wait_for_readiness(injection, node, false).await?;
@@ -41,7 +42,8 @@ pub(super) async fn drain(injection: &Injection<'_>, node: &Node) -> anyhow::Res
     wait_until_drained(injection, node).await
 }
 
-/// Waits until a node has released all its capacity and is not the leader.
+/// Waits until the cluster status shows that `node` is drained, which means that it has returned all leased limit
+/// capacity and is not the leader.
 async fn wait_until_drained(injection: &Injection<'_>, node: &Node) -> anyhow::Result<()> {
     let id = node.member();
     let is_drained = |member: &Value, status: &Value| status["leader_id"] != id && member["part"] == "drained";

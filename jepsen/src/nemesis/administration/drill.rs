@@ -15,13 +15,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// The timeout for the restored node. A debug build on a busy machine is slow.
+/// The time allowed for a node that was restored from a backup to become the leader or to exit. The value is generous
+/// because a debug build on a busy machine is slow.
 const NODE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The exit code of a command that was rejected because two clusters would each have admitted the full limits.
+/// The exit code with which `cluster restore` rejects a restore while the original cluster is still running. Two live
+/// clusters would each admit traffic up to the full limits.
 const EXIT_CONFLICT: Option<i32> = Some(6);
 
-/// The nemesis that runs a restored single-node cluster alongside the live cluster.
+/// The nemesis that runs a recovery drill: it restores a backup as a separate single-node cluster and runs that cluster
+/// alongside the live one.
 pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     name: "drill",
     description: "a backup is restored and run alongside the cluster, with a separate database and no upstream",
@@ -48,7 +51,8 @@ pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     },
 };
 
-/// The nemesis that runs a drill against the live cluster's database.
+/// The nemesis that restores a backup as a second cluster which mistakenly uses the live cluster's database. The
+/// restored node must exit on its own.
 pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
     name: "stray-drill",
     description: "a drill that mistakenly uses the cluster's database; the restored node must exit on its own",
@@ -83,7 +87,8 @@ pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
 
 /// A node that was restored from a backup.
 struct Drill {
-    /// The restore command's description of the new cluster.
+    /// The JSON output of the `cluster restore` command, which includes the new cluster ID, the node ID and the log
+    /// index.
     restore_output: Value,
     process: Child,
     data: PathBuf,
@@ -176,7 +181,8 @@ const PEER_PORT: u16 = 7081;
 /// An upstream URL on which nothing listens.
 const UNREACHABLE_URL: &str = "http://127.0.0.1:1/v1";
 
-/// Returns the first node's configuration, adapted for another machine.
+/// Returns the TOML configuration for the restored node. The text is the first node's configuration with other listen
+/// addresses, the data directory `data`, an unreachable upstream and, if given, the SQLite file `database`.
 fn configuration(injection: &Injection<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
     let db = &injection.env.db;
     let node = db.nodes.first().context("there is no node")?;

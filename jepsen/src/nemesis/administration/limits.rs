@@ -13,21 +13,25 @@ use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
 
-/// The successive sizes of the quota, in requests.
+/// The daily quotas, in requests, that the nemesis sets on its key one after another. The quota is first raised and
+/// then lowered.
 const QUOTAS: [u64; 3] = [5, 8, 6];
-/// The pool's burst capacity in requests, while its rate is one request per minute.
+/// The burst capacity, in requests, that the nemesis sets on the test pool together with a rate limit of one request
+/// per minute.
 const BURST_REQUESTS: u64 = 4;
 /// A rate, in requests per minute, that refills the pool's bucket almost immediately.
 const FAST_RPM: u64 = 60_000;
-/// A number of requests that exceeds all of these limits.
+/// The maximum number of requests to send while waiting for a limit to reject one. The value exceeds every quota and
+/// burst capacity that the nemesis sets.
 const REQUESTS_MAX: u64 = 30;
 const NO_LIMIT: u64 = 1_000_000_000;
-/// The time allowed for a quota change to apply. The leader writes the change to the ledger within 200 ms, or later on
-/// a busy machine.
+/// The time to wait after a quota change before testing the new quota. The leader replicates the change within 200 ms,
+/// or later on a busy machine.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The nemesis that changes limits under load.
+/// The nemesis that changes a key's quota and a pool's rate limit under load, and checks that each new limit is
+/// enforced.
 pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     name: "limits",
     description: "a key's quota and a pool's rate are set, raised, lowered and lifted; each limit must be enforced",
@@ -77,11 +81,13 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     },
 };
 
-/// The requests that passed before a limit rejected one.
+/// Counts of the requests that were sent before a limit rejected one, split into served requests and requests with an
+/// uncertain outcome.
 #[derive(Default)]
 struct ServedCount {
     served: u64,
-    /// The number of requests that may have been counted without being served, because a node had a fault.
+    /// The number of requests that failed or had an unknown outcome because of a node fault. These requests may still
+    /// have counted against the limit.
     uncertain: u64,
 }
 

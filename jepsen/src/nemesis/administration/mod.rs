@@ -55,25 +55,27 @@ pub(crate) const ALL: [&Nemesis; 13] = [
     &RECOVER,
 ];
 
-/// The pool whose limits the nemeses change. No workload uses this pool, so the checkers always know the limits of the
-/// workloads' pools.
+/// The name of the model pool whose limits the administration nemeses change. No workload uses this pool, so the limits
+/// that the checkers verify stay constant.
 const POOL: &str = "administered";
-/// The pool's concurrency limit, which is its only limit by default.
+/// The concurrency limit of the test pool `POOL`. The pool has no other limit until a nemesis sets one.
 const CONCURRENT: u64 = 20;
 const OUTPUT_TOKENS: u64 = 16;
-/// The number of tokens that each request to the pool reserves and uses.
+/// The number of tokens (input plus output) that each request from an administration nemesis reserves and uses.
 const REQUEST_TOKENS: u64 = PROMPT_TOKENS + OUTPUT_TOKENS;
 
-/// The shutdown timeout, which covers draining and shipping usage records.
+/// The time allowed for a node to shut down gracefully, which includes finishing its requests and writing its usage
+/// records to the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns the pool for the nemeses that change limits and keys.
+/// Returns the configuration of the model pool that is reserved for the nemeses that change limits and keys.
 pub(crate) fn pool() -> Pool {
     Pool { name: POOL.to_owned(), concurrent: CONCURRENT, answer_ms: 10, honest: true, ..Pool::default() }
 }
 
-/// Sends a chat request to a node with the nemesis's own key, and records it like a client operation.
+/// Sends a chat request to `node` with the API key that has the given name and secret. Records the request in the
+/// history like a client operation, and returns its outcome.
 async fn send_chat(injection: &Injection<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
     let chat = Chat {
         model: POOL.to_owned(),
@@ -101,7 +103,8 @@ async fn status(injection: &Injection<'_>) -> anyhow::Result<Value> {
     anyhow::bail!("no node reports a leader")
 }
 
-/// Waits until the cluster status of a member satisfies `condition`. Some nodes learn of a change later than others.
+/// Polls the cluster status until `condition` is true for member `id`, because some nodes apply a change later than
+/// others. `condition` receives the member's entry and the whole status.
 async fn wait_for_member(
     injection: &Injection<'_>,
     id: u64,
@@ -123,7 +126,7 @@ async fn wait_for_member(
         .with_context(|| format!("member {id} did not reach the expected state"))
 }
 
-/// Waits until a node's readiness equals `wanted`.
+/// Waits until `node` reports ready if `wanted` is true, or not ready if `wanted` is false.
 async fn wait_for_readiness(injection: &Injection<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
     let admin = injection.env.db.admin();
     let poll = async {

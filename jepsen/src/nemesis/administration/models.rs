@@ -10,11 +10,13 @@ use std::time::Duration;
 
 /// The time within which every responsive node must apply a change.
 const APPLY_DEADLINE: Duration = Duration::from_secs(1);
-/// The number of attempts for a node that has a fault.
+/// The maximum number of attempts at an admin request. Retries are needed because another nemesis may have disrupted
+/// the node.
 const ATTEMPTS_MAX: u32 = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The nemesis that changes models under load.
+/// The nemesis that adds, changes and removes a model under load, and checks that every node applies each change in
+/// time.
 pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     name: "models",
     description: "a model is added, given another upstream and removed; every node must apply each change within 1 s",
@@ -42,7 +44,8 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     },
 };
 
-/// Applies a change through the first node that accepts it. A change that was already applied counts as a success.
+/// Sends an admin request that changes a model to each node in turn, until one node accepts it. A 404 response to a
+/// deletion counts as success, because an earlier attempt may have deleted the model.
 async fn change(injection: &Injection<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         for node in &injection.env.db.nodes {
@@ -57,8 +60,8 @@ async fn change(injection: &Injection<'_>, method: &Method, path: &str, body: Op
     anyhow::bail!("no node accepted {method} {path}")
 }
 
-/// Waits until a node would route requests to the expected upstream model, and reports a violation if that takes too
-/// long.
+/// Waits until `node` routes the model `name` to the upstream model `wanted` (`None` means no route). Reports a
+/// violation if the route is still wrong more than `APPLY_DEADLINE` after the change at `changed_us`.
 ///
 /// An unresponsive node is skipped, because it serves no requests.
 async fn wait_for_route(injection: &Injection<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {

@@ -21,13 +21,14 @@ use tokio::task::JoinSet;
 
 /// The log messages of a node that exits because its cluster was replaced, in this release and in older releases.
 const REPLACED_MESSAGES: [&str; 2] = ["was replaced by cluster", "is over: it went on as cluster"];
-/// The exit timeout, which is longer than any startup. The checker decides whether the node exited soon enough.
+/// The time to wait for a node of the replaced cluster to exit on its own. The value exceeds any startup time, and a
+/// checker decides later whether the node exited soon enough.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of polls while waiting for the survivors to catch up.
 const POLLS_MAX: u32 = 500;
 
-/// The nemesis that recovers the cluster from one node's data.
+/// The nemesis that kills a majority of the nodes and then recovers the cluster from the data of one surviving node.
 pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     name: RECOVER_NAME,
     description: "a majority is lost and one survivor is recovered; the old nodes return, exit, and rejoin with new IDs",
@@ -70,8 +71,8 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     },
 };
 
-/// Polls the commit index until every survivor has applied the first sampled index. Returns each sample with the time
-/// just before it was taken.
+/// Polls the leader's commit index until every survivor has applied the first index that was sampled. Returns the
+/// samples as `(time in microseconds just before the poll, commit index)`.
 async fn sample_commit_index(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
     let db = &injection.env.db;
     let admin = db.admin();
@@ -96,7 +97,7 @@ async fn sample_commit_index(injection: &Injection<'_>, survivors: &[Victim]) ->
     anyhow::bail!("the survivors did not catch up")
 }
 
-/// Returns the position of the survivor with the most recent log.
+/// Returns the index in `survivors` of the node with the most up-to-date Raft log.
 async fn freshest_survivor(injection: &Injection<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
     let mut ends = Vec::new();
     for (place, node) in survivors.iter().enumerate() {
@@ -114,8 +115,8 @@ async fn recover(injection: &Injection<'_>, node: &Node, more: &[&str]) -> anyho
     injection.env.db.command(Some(node.id), &words).await?.json()
 }
 
-/// Starts the lost nodes on their old disks and waits until they have exited. Half of the time, they are cut off from
-/// the survivor and can reach only the database.
+/// Restarts the `lost` nodes with their data from before the recovery, and waits until they exit on their own. In half
+/// of the cases, the nodes are partitioned from `survivor` and can reach only the database.
 async fn restart_lost_nodes(
     injection: &Injection<'_>,
     rng: &mut Rng,
@@ -144,10 +145,11 @@ async fn restart_lost_nodes(
     fabric.heal().await
 }
 
-/// The result of restarting a node of a replaced cluster.
+/// The result of restarting a node whose cluster was replaced by a disaster recovery. Such a node must exit on its own.
 struct RestartOutcome {
     node: u64,
-    /// The times at which the node became reachable and exited, or `None` if it did not exit.
+    /// The boot clock times in microseconds as `(node started listening, node exited)`, or `None` if the node did not
+    /// exit.
     times: Option<(u64, u64)>,
     /// Whether the node logged the reason for its exit.
     logged_reason: bool,

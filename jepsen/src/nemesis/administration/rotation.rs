@@ -16,7 +16,8 @@ const OVERLAP_S: u64 = 3_600;
 /// The time within which every node must reject an expired secret. This is the same bound as for a revocation.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(2);
 const INVALID_KEY: &str = "401 invalid_api_key";
-/// The number of attempts for a node that has a fault.
+/// The maximum number of requests to send when testing a secret on a node. Retries are needed because another nemesis
+/// may have disrupted the node.
 const ATTEMPTS_MAX: u32 = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 

@@ -11,22 +11,26 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// The maximum number of lines per call site and window for noisy log targets.
+/// The maximum number of lines per minute that one logging call site may emit if it belongs to `NOISY_TARGETS` or
+/// `NOISY_MODULE`.
 const LINES_MAX: u32 = 10;
 
-/// The maximum number of warnings per window for any other call site: one per second.
+/// The maximum number of warnings or errors per minute that one logging call site may emit, which averages one per
+/// second. Call sites in noisy modules use the lower `LINES_MAX` instead.
 const WARNINGS_MAX: u32 = 60;
 
-/// The length of a window, in microseconds.
+/// The length of the time window in which log lines are counted for rate limiting, in microseconds.
 const WINDOW_US: u64 = 60_000_000;
 
-/// The noisy log targets whose lines are counted.
+/// The crates that can log so often that all their lines are rate limited, regardless of log level.
 const NOISY_TARGETS: [&str; 2] = ["openraft", "raft"];
 
-/// A noisy module that logs every time a store alternates between failing and responding.
+/// A module whose log lines are all rate limited, because it logs every time that the database or Redis switches
+/// between failing and responding.
 const NOISY_MODULE: &str = "store::identity::breaker";
 
-/// The number of lines logged in the current window, by call site.
+/// A `tracing` layer that drops log lines from call sites that log too often. For each call site, it stores `(current
+/// time window, lines logged in that window)`.
 #[derive(Debug, Default)]
 pub(super) struct LogRateLimiter(Mutex<HashMap<Identifier, (u64, u32)>>);
 

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 
-/// Returns each cell with its column header. A line serves as the header row until a line with a different number of
-/// cells follows.
+/// Finds CSV and Markdown tables in `text` and returns each data cell as `(column header, byte range of the cell)`. A
+/// line serves as the header row for the following lines that have the same number of cells.
 pub(super) fn cells(text: &str) -> Vec<(&str, Range<usize>)> {
     let mut all = Vec::new();
     let mut begin = 0;

@@ -11,7 +11,7 @@ const TAG: Tag = Tag { name: "Audit log", description: "See who changed what, an
 pub const LIST: Endpoint<ListAuditQuery, NoBody, AuditLog> =
     Endpoint::new("get", "/audit", TAG, "list_audit_entries", "List audit log entries, newest first");
 
-/// The position in the audit log.
+/// The pagination parameters for listing the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListAuditQuery {
     /// The `next` value of the previous page.
@@ -46,9 +46,9 @@ pub struct AuditEntry {
     pub target_kind: String,
     /// The ID of the changed object.
     pub target_id: String,
-    /// The name of the changed object, or a reference such as `key:ID`.
+    /// The name of the changed object, or its type and ID, e.g. `key:ID`.
     pub target_name: String,
-    /// The name of the key, user or team, if `target_name` is a reference.
+    /// The name of the changed key, user or team, if `target_name` contains only its type and ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The values that were set, which depend on the action.

@@ -60,7 +60,7 @@ pub struct ListKeysQuery {
     /// The text that a key's name must contain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub find: Option<String>,
-    /// Whether to include each key's `fullest_quota`.
+    /// Whether to include each key's `fullest_quota`, which is its quota or budget with the highest utilization.
     #[serde(default, skip_serializing_if = "is_false")]
     pub used: bool,
 }
@@ -112,14 +112,14 @@ pub struct KeySettings {
     /// The name or ID of the key's team, or `null` to inherit the user's team.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub team: Patch<String>,
-    /// The key's scopes: `chat`, `embeddings`, `images`, `audio`, `models`, `admin` or `own`. An empty list allows all
-    /// except `admin` and `own`.
+    /// The key's scopes: `chat`, `embeddings`, `images`, `audio`, `models`, `admin` (the admin API) or `own` (managing
+    /// the user's other keys). An empty list allows all except `admin` and `own`.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub scopes: Patch<Vec<String>>,
     /// The models that the key can use, each with at most one `*` wildcard. An empty list removes the restriction.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub models: Patch<Vec<String>>,
-    /// The tag for requests that do not specify a tag, or `null` for no tag.
+    /// The tag by which usage is reported for requests that do not specify a tag, or `null` for no tag.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub tag: Patch<String>,
     /// The number of seconds until the key expires (at least 1), or `null` for a key that never expires.
@@ -135,7 +135,8 @@ pub struct KeySettings {
     /// Whether the key is suspended, so that its requests are rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended: Option<bool>,
-    /// The request header that identifies the end user, `user` for the body field, or `null` to not track end users.
+    /// Where the key's requests identify their end user: the name of a request header, or `user` for the `user` field
+    /// in the body. Set it to `null` to not track end users.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub people_by: Patch<String>,
     /// The limit profile to apply to each new end user, or `null` for no profile.
@@ -196,11 +197,12 @@ pub struct ApiKey {
     pub team_id: Option<String>,
     /// The name of the team in `team_id`.
     pub team: Option<String>,
-    /// The key's scopes. An empty list allows all except `admin` and `own`.
+    /// The key's scopes, which are the groups of endpoints that it can call. An empty list allows all except `admin`
+    /// and `own`.
     pub scopes: Vec<String>,
     /// The models that the key can use. An empty list allows all models.
     pub models: Vec<String>,
-    /// The tag for requests that do not specify a tag.
+    /// The tag by which usage is reported for requests that do not specify a tag.
     pub tag: Option<String>,
     /// The version, which every change increments.
     pub version: u64,
@@ -222,7 +224,8 @@ pub struct ApiKey {
     /// The source from which the key was imported, e.g. `litellm:ID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// The request header that identifies the end user, or `user` for the body field.
+    /// Where the key's requests identify their end user: the name of a request header, or `user` for the `user` field
+    /// in the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub people_by: Option<String>,
     /// The limit profile that is applied to each new end user.
@@ -259,10 +262,11 @@ pub struct KeyWithSecret {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct KeyRevocation {
-    /// The key, unless the database is unavailable.
+    /// The revoked key. It is omitted if the database is unavailable.
     #[serde(flatten)]
     pub details: Option<ApiKey>,
-    /// The revocation, if the database is unavailable.
+    /// The ID and revocation time of the key, which are returned instead of the full key if the database is
+    /// unavailable.
     #[serde(flatten)]
     pub pending: Option<PendingRevocation>,
 }
@@ -274,7 +278,8 @@ pub struct PendingRevocation {
     pub id: String,
     /// The time at which the key was revoked.
     pub revoked_at: String,
-    /// The value `database`, if the revocation is in effect but will be stored only when the database is available.
+    /// Always `database`, which means that the revocation is already in effect but will be stored only when the
+    /// database is available again.
     pub pending: String,
 }
 

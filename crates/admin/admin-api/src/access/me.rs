@@ -70,10 +70,12 @@ pub struct Me {
     /// Whether the key has the `admin` scope.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opens_admin_routes: Option<bool>,
-    /// Whether the key has a user and the `own` scope, so that it can manage the user's personal keys.
+    /// Whether the caller's API key can manage its user's personal keys. This requires a key that has a user and the
+    /// `own` scope.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub makes_keys: Option<bool>,
-    /// The usage this month of the user, or of the key if it has no user. It is `null` if the database is unavailable.
+    /// The current month's usage of the key's user, or of the key itself if it has no user. It is `null` if the
+    /// database is unavailable.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub used: Patch<CallerUsage>,
     /// The limits of the key, its user and its team.
@@ -104,7 +106,8 @@ pub struct CallerUsage {
     pub models: Vec<UsageGroup>,
 }
 
-/// A limit that applies to the caller. A quota or budget has `quota` and its usage. Any other limit has `limit_of`.
+/// A limit that applies to the caller. For a quota or budget, `quota` contains its name and the usage fields are set.
+/// For any other limit, such as a rate limit, `limit_of` contains its name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct CallerLimit {
@@ -133,7 +136,8 @@ pub struct CallerLimit {
     /// The amount that is neither used nor reserved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left: Option<u64>,
-    /// The number of the current period, in hours, days, weeks or months since January 1970.
+    /// The sequence number of the quota's current period: the number of hours, days, weeks or months since January
+    /// 1970, depending on the quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<u64>,
     /// The amount used in the previous period.
@@ -175,7 +179,7 @@ pub struct CallerModel {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PersonalKeyList {
-    /// The active keys, without SSO sessions and tokens.
+    /// The user's active API keys. SSO sessions and tokens are not listed.
     pub keys: Vec<ApiKey>,
     /// The maximum number of keys that the user's team allows each member.
     pub most: u64,
@@ -189,7 +193,7 @@ pub struct CreatePersonalKeyRequest {
     /// The models that the key can use. The default is all models that the caller can use.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub models: Patch<Vec<String>>,
-    /// The tag for requests that do not specify a tag.
+    /// The tag by which usage is reported for requests that do not specify a tag.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub tag: Patch<String>,
     /// The number of seconds until the key expires (at least 1).

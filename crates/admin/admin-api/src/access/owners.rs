@@ -13,7 +13,8 @@ pub struct ListOwnersQuery {
     /// The text that a name must contain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub find: Option<String>,
-    /// Whether to include `fullest_quota` in each item.
+    /// Whether to include each user's or team's `fullest_quota`, which is its quota or budget with the highest
+    /// utilization.
     #[serde(default, skip_serializing_if = "is_false")]
     pub used: bool,
 }
@@ -21,7 +22,7 @@ pub struct ListOwnersQuery {
 /// The settings that both users and teams have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnerSettings {
-    /// The tag for requests if neither the request nor its API key has a tag, or `null` for no tag.
+    /// The tag by which usage is reported if neither the request nor its API key has a tag, or `null` for no tag.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub tag: Patch<String>,
     /// The limit profile to apply, or `null` for no profile.

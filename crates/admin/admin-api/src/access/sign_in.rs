@@ -46,7 +46,7 @@ pub struct IdentityProvider {
     pub client_id: String,
     /// The scopes to request, separated by spaces.
     pub scope: String,
-    /// The console's address as seen by browsers, or an empty string if it is derived from the request.
+    /// The console's URL as seen by browsers, or an empty string if the gateway derives the URL from each request.
     pub address: String,
 }
 
@@ -105,6 +105,7 @@ pub struct ApproveDeviceRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeviceApproval {
-    /// The time at which the device login expires together with your SSO session, in RFC 3339 format.
+    /// The time at which the device login expires, in RFC 3339 format. It is the same time at which your SSO session
+    /// expires.
     pub ends_at: String,
 }

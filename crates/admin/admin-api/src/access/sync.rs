@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// `PUT /people`
+/// `PUT /people` synchronizes users, teams and API keys with a spreadsheet or another gateway.
 pub const SYNC: Endpoint<NoQuery, SyncRequest, SyncResult> = Endpoint::new(
     "put",
     "/people",
@@ -33,11 +33,12 @@ pub struct SyncRequest {
     /// The users to create or update.
     #[serde(default)]
     pub users: Vec<Row<SyncUser>>,
-    /// The API keys to create or update. They require the `root_admin` role, and are ignored without `from`.
+    /// The API keys to create or update. Syncing keys requires the `root_admin` role, and they are ignored unless
+    /// `from` specifies a source gateway.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Row<SyncKey>>,
-    /// Whether to suspend users with the `gateway_user` role who are not in `users`. With `from`, this applies only to
-    /// users from that source.
+    /// Whether to suspend existing users who have the `gateway_user` role and are not listed in `users`. If `from` is
+    /// set, only users imported from that gateway are suspended.
     #[serde(default)]
     pub suspend_missing: bool,
     /// Whether to only report what would change.
@@ -45,7 +46,8 @@ pub struct SyncRequest {
     pub dry_run: bool,
 }
 
-/// A team in the source. It is matched by its ID, and then by its name.
+/// A team from the system that is being synchronized. It is matched to an existing team by its ID in that system, or
+/// else by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SyncTeam {
     /// The team's ID in the source gateway.
@@ -59,7 +61,8 @@ pub struct SyncTeam {
     pub settings: OwnerSettings,
 }
 
-/// A user in the source. The user is matched by ID, then by email address, and then by name.
+/// A user from the system that is being synchronized. The user is matched to an existing user by their ID in that
+/// system, then by email address, and then by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SyncUser {
     /// The user's ID in the source gateway.
@@ -73,7 +76,7 @@ pub struct SyncUser {
     pub settings: UserSettings,
 }
 
-/// An API key in the source gateway. It is matched by the hash of its secret.
+/// An API key from the source gateway. It is matched to an existing key by the hash of its secret.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SyncKey {
     /// The key's ID in the source gateway.
@@ -159,7 +162,8 @@ pub struct MissingKey {
 pub struct SyncStep {
     /// The type of object: `user`, `team` or `key`.
     pub kind: String,
-    /// The row's index in its list starting at 0, or `null` for a user who is not in the request.
+    /// The row's zero-based index in the request's `users`, `teams` or `keys` list, or `null` for a user who is not in
+    /// the request.
     pub at: Option<usize>,
     /// The object's name.
     pub name: String,

@@ -81,7 +81,7 @@ pub struct TeamSettings {
     /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub allowed_ips: Patch<Vec<String>>,
-    /// The settings that users also have.
+    /// The settings that teams and users have in common: tag, limit profile, suspension and limits.
     #[serde(flatten)]
     pub owner: OwnerSettings,
 }
@@ -106,7 +106,7 @@ pub struct Team {
     pub regions: Vec<String>,
     /// The IP addresses or CIDR ranges that requests must come from. An empty list allows any address.
     pub allowed_ips: Vec<String>,
-    /// The tag for requests if neither the request nor its API key has a tag.
+    /// The tag by which usage is reported if neither the request nor its API key has a tag.
     pub tag: Option<String>,
     /// The team's limit profile.
     pub profile: Option<String>,

@@ -43,7 +43,7 @@ pub const LIST_KEYS: Endpoint<NoQuery, NoBody, UserKeys> = Endpoint::new(
     "List the API keys that deleting a user would revoke or keep",
 );
 
-/// `POST /users/{user}/forget`
+/// `POST /users/{user}/forget` deletes a user and erases their name from all records.
 pub const FORGET: Endpoint<NoQuery, NoBody, User> = Endpoint::new(
     "post",
     "/users/{user}/forget",
@@ -102,7 +102,7 @@ pub struct UserSettings {
     /// The name or ID of the user's team, or `null` for no team.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub team: Patch<String>,
-    /// The settings that teams also have.
+    /// The settings that users and teams have in common: tag, limit profile, suspension and limits.
     #[serde(flatten)]
     pub owner: OwnerSettings,
 }
@@ -157,7 +157,7 @@ pub struct User {
     /// The time at which the user's API keys stop working unless the user signs in again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signed_in_until: Option<String>,
-    /// The tag for requests if neither the request nor its API key has a tag.
+    /// The tag by which usage is reported if neither the request nor its API key has a tag.
     pub tag: Option<String>,
     /// The user's limit profile.
     pub profile: Option<String>,
@@ -220,7 +220,7 @@ pub struct UserImportError {
     pub why: String,
 }
 
-/// The API keys that are relevant when a user is deleted.
+/// The API keys that deleting a user would revoke, and the team keys that would stay valid.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UserKeys {

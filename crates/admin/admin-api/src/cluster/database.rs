@@ -27,6 +27,7 @@ pub struct DatabaseNode {
     pub node: u64,
     /// The database's unique ID, or `null` if the node or its database does not respond.
     pub id: Option<String>,
-    /// The database's file or its host and name, or `null` if the node does not respond.
+    /// The database's file path (SQLite) or its host and database name (PostgreSQL), or `null` if the node does not
+    /// respond.
     pub name: Option<String>,
 }

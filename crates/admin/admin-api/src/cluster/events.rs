@@ -111,11 +111,14 @@ pub struct PastClusterState {
 pub struct PastNodeState {
     /// The node's ID.
     pub id: u64,
-    /// The event log index at which the node's process had started.
+    /// The event log index at which the node's current process had started, which distinguishes that process from the
+    /// node's earlier ones.
     pub incarnation: u64,
-    /// A counter that starts at 1 with the process, and increases each time that the node's reservations expire.
+    /// The node's epoch. It is 1 when the node's process starts, and increases each time that the capacity reserved by
+    /// the node expires.
     pub epoch: u64,
-    /// The node's state: `whole` (in normal service), `draining`, `drained` or `fenced`.
+    /// The node's state: `whole` (in normal service), `draining`, `drained` or `fenced` (declared failed, with its
+    /// reserved capacity released).
     pub part: String,
 }
 

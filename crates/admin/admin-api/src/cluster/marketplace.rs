@@ -56,7 +56,7 @@ pub const SET_ACCESS: Endpoint<NoQuery, SetMarketplaceAccessRequest, Marketplace
 )
 .description("The scope is `key:NAME` or `team:NAME`.");
 
-/// `PUT /marketplace/pools/{*pool}`
+/// `PUT /marketplace/pools/{*pool}` offers a model's spare capacity on the marketplace.
 pub const PUBLISH: Endpoint<NoQuery, PublishMarketplaceModelRequest, MarketplaceStatus> = Endpoint::new(
     "put",
     "/marketplace/pools/{*pool}",
@@ -66,7 +66,7 @@ pub const PUBLISH: Endpoint<NoQuery, PublishMarketplaceModelRequest, Marketplace
 )
 .description("The request replaces any existing offer for the model, so omitted fields get their defaults.");
 
-/// `DELETE /marketplace/pools/{*pool}`
+/// `DELETE /marketplace/pools/{*pool}` stops offering a model on the marketplace.
 pub const UNPUBLISH: Endpoint<NoQuery, NoBody, MarketplaceStatus> = Endpoint::new(
     "delete",
     "/marketplace/pools/{*pool}",
@@ -161,7 +161,7 @@ pub struct MarketplaceSignUp {
     /// The ID of the new account, if its email address has yet to be verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for_code: Option<String>,
-    /// The marketplace settings, unless the email address has yet to be verified.
+    /// The gateway's marketplace settings. They are omitted until the account's email address is verified.
     #[serde(flatten)]
     pub settings: Option<MarketplaceSettings>,
 }
@@ -178,22 +178,26 @@ pub struct MarketplaceSettings {
     pub marketplace: Option<String>,
     /// The current terms.
     pub terms: MarketplaceTerms,
-    /// The next step, if the gateway has no account.
+    /// A message that explains what to do next. It is present only if the gateway has no marketplace account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// The latest decision about the terms for buying, or `null` if there is none. It is absent without an account.
+    /// The latest decision to accept or decline the terms for buying, or `null` if there is none. The field is omitted
+    /// if the gateway has no marketplace account.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub buying: Patch<MarketplaceConsent>,
-    /// The latest decision about the terms for selling, or `null` if there is none. It is absent without an account.
+    /// The latest decision to accept or decline the terms for selling, or `null` if there is none. The field is omitted
+    /// if the gateway has no marketplace account.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub selling: Patch<MarketplaceConsent>,
-    /// The allowed supplier IDs by `key:ID` or `team:ID`, where `*` is any supplier. It is absent without an account.
+    /// The supplier IDs that each key or team can use, keyed by `key:ID` or `team:ID`. The ID `*` means any supplier.
+    /// The field is omitted if the gateway has no marketplace account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed: Option<BTreeMap<String, Vec<String>>>,
-    /// The models that you offer for sale. It is absent without an account.
+    /// The models that you offer for sale. The field is omitted if the gateway has no marketplace account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub published: Option<Vec<MarketplaceOffer>>,
-    /// The offers that the marketplace currently lists, by model. It is absent without an account.
+    /// Your offers that the marketplace currently lists, keyed by model name. The field is omitted if the gateway has
+    /// no marketplace account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed: Option<BTreeMap<String, MarketplaceListing>>,
 }

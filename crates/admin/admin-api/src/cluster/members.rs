@@ -64,7 +64,7 @@ pub const UNDRAIN: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
     "Return a drained node to service",
 );
 
-/// `POST /cluster/members/{id}/fence`
+/// `POST /cluster/members/{id}/fence` immediately releases the capacity that a failed node has reserved.
 pub const FENCE: Endpoint<NoQuery, NoBody, ClusterStatus> = Endpoint::new(
     "post",
     "/cluster/members/{id}/fence",
@@ -138,9 +138,11 @@ pub struct ClusterStatus {
     pub committed_index: u64,
     /// The last event log index that the responding node has applied.
     pub applied_index: u64,
-    /// The finalized feature level, which determines the features that the cluster uses.
+    /// The cluster's feature level, a number that determines which features are enabled. It increases when you finalize
+    /// an upgrade.
     pub level: u32,
-    /// The IDs of the unresponsive voters, if a membership change cannot complete without one of them.
+    /// The IDs of the unresponsive voters that a pending membership change is waiting for. The change cannot complete
+    /// without one of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub change_waits_for: Vec<u64>,
     /// The latest gateway version, if the responding node has learned it through telemetry.
@@ -179,7 +181,8 @@ pub struct ClusterNode {
     /// The last event log index that the node has applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
-    /// The node's state if it is not in normal service: `draining`, `drained` or `fenced`.
+    /// The node's state if it is not in normal service: `draining`, `drained` or `fenced` (declared failed, with its
+    /// reserved capacity released).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<String>,
     /// The hexadecimal checksum of the node's copy of the cluster state at `digest_index`.
@@ -188,13 +191,15 @@ pub struct ClusterNode {
     /// Whether the node's copy of the cluster state is corrupt, which only a `thorough` check detects.
     #[serde(skip_serializing_if = "is_false")]
     pub damaged: bool,
-    /// The event log index of `digest`, which is the same for all nodes if they have an index in common.
+    /// The event log index at which the node's `digest` checksum was computed. If the nodes have an index in common,
+    /// all of them report that index, so that you can compare their checksums.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest_index: Option<u64>,
     /// The gateway version that the node runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The highest feature level that the node supports.
+    /// The highest feature level that the node's gateway version supports. The feature level is a number that
+    /// determines which features are enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
     /// The time at which the node's peer certificate or its CA certificate expires, whichever is earlier.

@@ -33,7 +33,8 @@ pub struct TelemetryStatus {
     pub terms: String,
     /// The current version of the terms, which you accept by setting `telemetry.consent` to it.
     pub terms_version: String,
-    /// The latest gateway version, or `null` if the responding node has not learned it from the receiver.
+    /// The latest released gateway version as reported by the telemetry server, or `null` if the responding node has
+    /// not received it.
     pub newest_version: Option<String>,
 }
 

@@ -14,7 +14,7 @@ pub const GET: Endpoint<ActivityQuery, NoBody, Activity> = Endpoint::new(
     "List the keys with the most running, queued and rejected requests",
 );
 
-/// The nodes whose activity is reported.
+/// The options for the activity report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ActivityQuery {
     /// Whether to add up the activity of all nodes instead of reporting only the responding node.
@@ -73,7 +73,7 @@ pub struct QueueActivity {
 pub struct RejectionActivity {
     /// The name of the API key, or `null` if the requests had no valid key.
     pub key: Option<String>,
-    /// The IP address from which the latest of these requests was sent.
+    /// The IP address that sent the most recent of the rejected requests.
     pub client: Option<String>,
     /// The error code, e.g. `rate_limit_exceeded`.
     pub reason: String,

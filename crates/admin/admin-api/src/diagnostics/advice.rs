@@ -48,7 +48,7 @@ pub struct Advice {
     pub never_binds: Vec<LimitAdvice>,
     /// The keys that waited in a queue, longest total time first.
     pub waits_behind: Vec<QueueAdvice>,
-    /// The simulated improvements.
+    /// The recommended changes to limits, each with its simulated effect.
     pub would_save: Vec<Recommendation>,
 }
 
@@ -56,7 +56,7 @@ pub struct Advice {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LimitAdvice {
-    /// The effect as text.
+    /// A sentence that describes the limit's effect on requests.
     pub sentence: String,
     /// The limit.
     pub limit: LimitDescription,
@@ -78,7 +78,7 @@ pub struct LimitAdvice {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueAdvice {
-    /// The result as text.
+    /// A sentence that describes how long the API key's requests were queued.
     pub sentence: String,
     /// The name of the API key.
     pub key: String,
@@ -90,13 +90,13 @@ pub struct QueueAdvice {
     pub behind: Vec<QueueShare>,
 }
 
-/// One API key's share of the requests that were served while a key waited.
+/// Another API key's share of the requests that were served while the queued key's requests were waiting.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueShare {
     /// The name of the API key.
     pub key: String,
-    /// The share, as a percentage.
+    /// This key's percentage of the requests that were served during the wait.
     pub percent: u64,
 }
 
@@ -104,7 +104,7 @@ pub struct QueueShare {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Recommendation {
-    /// The change and its effect as text.
+    /// A sentence that describes the recommended change and its effect.
     pub sentence: String,
     /// The model that would get more capacity.
     pub model: Option<String>,

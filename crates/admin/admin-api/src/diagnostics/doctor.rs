@@ -5,7 +5,7 @@ use crate::{Endpoint, NoBody, NoQuery, is_false};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET /doctor`
+/// `GET /doctor` lists the cluster's active issues with their impact and suggested fixes.
 pub const LIST_ISSUES: Endpoint<NoQuery, NoBody, DoctorReport> =
     Endpoint::new("get", "/doctor", TAG, "list_issues", "List active issues with their impact and suggested fixes")
         .description("The response includes the issues of every node that the responding node can reach.");
@@ -14,12 +14,12 @@ pub const LIST_ISSUES: Endpoint<NoQuery, NoBody, DoctorReport> =
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DoctorReport {
-    /// The ID of the responding node, which earlier releases omit.
+    /// The ID of the responding node. Nodes that run an earlier release omit this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
     /// The active issues, most severe first.
     pub findings: Vec<Issue>,
-    /// The background jobs of the responding node, which earlier releases omit.
+    /// The background jobs of the responding node. Nodes that run an earlier release omit this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<Vec<BackgroundJob>>,
 }
@@ -43,7 +43,8 @@ pub struct Issue {
     /// The affected target, scope or node, if `kind` alone does not identify the issue.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// Whether the issue is known only from the cluster state, so that its cause is missing.
+    /// Whether the issue's cause is missing from the description. This happens if the reporting node did not observe
+    /// the failure itself and detected the issue only from the shared cluster state.
     #[serde(skip_serializing_if = "is_false")]
     pub is_hearsay: bool,
 }
@@ -58,7 +59,7 @@ pub struct BackgroundJob {
     pub name: String,
     /// Whether the job runs only on the leader.
     pub leader_only: bool,
-    /// The number of instances that have started and not completed.
+    /// The number of instances of the job that are currently running.
     pub instances: u64,
     /// The time of the last successful run, or `null` if no run has succeeded since the node started.
     pub last_success: Option<String>,

@@ -5,7 +5,7 @@ use crate::{Endpoint, NoBody, Patch};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET /why`
+/// `GET /why` explains why a request was served, delayed or rejected.
 pub const EXPLAIN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
     Endpoint::new("get", "/why", TAG, "explain_request", "Explain why a request was served, delayed or rejected")
         .description(
@@ -13,7 +13,7 @@ pub const EXPLAIN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
              else the longest wait, or else the nearest request. Team leads see only the names in their own team.",
         );
 
-/// `GET /api/v1/me/why`
+/// `GET /api/v1/me/why` explains why one of the caller's own requests was served, delayed or rejected.
 pub const EXPLAIN_OWN: Endpoint<ExplainRequestQuery, NoBody, RequestExplanation> =
     Endpoint::new("get", "/api/v1/me/why", TAG, "explain_own_request", "Explain one of the caller's requests")
         .description("Specify either `id` or `at`. The response contains no names of other callers.")
@@ -25,7 +25,8 @@ pub struct ExplainRequestQuery {
     /// The request ID, from the `x-request-id` response header.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The name or ID of the API key whose requests are searched, which `/api/v1/me/why` does not accept.
+    /// The name or ID of the API key whose requests are searched. The `/api/v1/me/why` endpoint does not accept this
+    /// parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The approximate time of the request, e.g. `yesterday at 14:10`, which defaults to the current time.
@@ -33,7 +34,7 @@ pub struct ExplainRequestQuery {
     pub at: Option<String>,
 }
 
-/// The decisions about one request, and their causes.
+/// An explanation of why one request was served, delayed or rejected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RequestExplanation {
@@ -61,26 +62,31 @@ pub struct RequestExplanation {
     pub wait_us: u64,
     /// The number of identical rejections in the same 10 seconds, or `null` if the request was not rejected.
     pub equal_refusals: Option<u64>,
-    /// Whether there were too many rejections to record each one, so that the first identical one is described.
+    /// Whether the details describe an earlier, identical rejection instead of this request. This happens when there
+    /// were too many rejections to record each one.
     pub is_of_flood: bool,
     /// The attempts, in order.
     pub tries: Vec<AttemptExplanation>,
     /// The limit that rejected or delayed the request, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<LimitExplanation>,
-    /// The callers that were using the limit, largest share first, which only admins and team leads see.
+    /// The callers that were using the limit's capacity, largest share first. Only admins and team leads see this
+    /// field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held_by: Option<Vec<LimitShare>>,
-    /// The callers that were served while the request was queued, which only admins and team leads see.
+    /// The callers that were served while the request was queued. Only admins and team leads see this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub went_first: Option<Vec<LimitShare>>,
-    /// The start of the period that `held_by` covers, or `null` for a concurrency limit or a lifetime quota.
+    /// The start of the period over which the shares in `held_by` are measured, or `null` for a concurrency limit or a
+    /// lifetime quota.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub held_since: Patch<String>,
-    /// Whether `held_by` and `went_first` cover only the nearest requests, because there were too many to analyze.
+    /// Whether there were too many requests to analyze, so that `held_by` and `went_first` cover only the requests
+    /// closest in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_partial: Option<bool>,
-    /// The number of requests that counted toward a concurrency limit but are not recorded yet.
+    /// The number of requests that counted toward the concurrency limit but are missing from `held_by`, because a
+    /// request is recorded only when it completes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holders_unknown: Option<u64>,
     /// The caller's traffic around the specified time, if the request was found by time.
@@ -88,7 +94,8 @@ pub struct RequestExplanation {
     pub around: Option<NearbyTraffic>,
 }
 
-/// The limit that a request reached, of which a caller without a role sees only `of` and `in_words` if it is a model's.
+/// The limit that rejected or delayed a request. If the limit belongs to a model, callers without an admin role see
+/// only the `of` and `in_words` fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LimitExplanation {
@@ -105,7 +112,7 @@ pub struct LimitExplanation {
     /// The period of a rate limit in seconds, or `null` for other limits.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub per_s: Patch<u64>,
-    /// Whether the provider reported the limit.
+    /// Whether the limit was reported by the provider instead of being configured in the gateway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_providers: Option<bool>,
     /// The amount already used, if a quota or budget rejected the request.
@@ -149,7 +156,8 @@ pub struct AttemptExplanation {
     /// The amounts that the attempt needed to reserve, if it was checked against limits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserved: Option<AttemptAmounts>,
-    /// The HTTP status from the gateway or the provider, which is 0 if the provider was called but returned none.
+    /// The HTTP status that the gateway or the provider returned. It is 0 if the provider was called but returned no
+    /// status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
     /// The duration of the upstream request, in microseconds.
@@ -210,7 +218,7 @@ pub struct LimitShare {
     pub amount: u64,
     /// The amount as text, e.g. `2,000 tokens`.
     pub in_words: String,
-    /// The amount as a percentage of the list's total.
+    /// This caller's `amount` as a percentage of the total of all callers in the list.
     pub percent: u64,
 }
 
@@ -218,7 +226,7 @@ pub struct LimitShare {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NearbyTraffic {
-    /// The number of seconds that were searched before and after that time.
+    /// The size of the searched time range: the number of seconds before and after the specified time.
     pub within_s: u64,
     /// The number of requests.
     pub requests: u64,

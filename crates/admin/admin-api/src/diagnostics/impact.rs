@@ -6,12 +6,12 @@ use crate::{Endpoint, NoBody, NoQuery, TimeRange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET /damage`
+/// `GET /damage` shows which API keys were rejected or charged under a limit.
 pub const GET: Endpoint<ImpactSelection, NoBody, ImpactReport> =
     Endpoint::new("get", "/damage", TAG, "get_limit_impact", "Show which keys were rejected or charged under a limit")
         .description("You must specify `limit`, and either `last_s` or `from`.");
 
-/// `POST /damage`
+/// `POST /damage` refunds the usage that was charged under a limit.
 pub const REFUND: Endpoint<NoQuery, ImpactSelection, ImpactReport> = Endpoint::new(
     "post",
     "/damage",
@@ -30,7 +30,7 @@ pub struct ImpactSelection {
     /// The owner of the limit: a model name, `key:NAME`, `user:NAME` or `team:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<String>,
-    /// The name or ID of the only API key whose requests are refunded.
+    /// The name or ID of an API key. If you specify a key, only its requests are refunded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The time range of the requests.
@@ -52,9 +52,9 @@ pub struct ImpactReport {
     pub keys: Vec<KeyImpact>,
     /// The number of keys that are not listed.
     pub more_keys: u64,
-    /// The number of upstream requests that an earlier refund covered.
+    /// The number of upstream requests in the time range that have already been refunded.
     pub calls_given_back_before: u64,
-    /// The amount for each quota or budget that a refund affects.
+    /// The amount that a refund returns to each affected quota or budget.
     pub gives_back: Vec<QuotaRefund>,
     /// Whether the amounts in `gives_back` have been refunded.
     pub is_repaired: bool,

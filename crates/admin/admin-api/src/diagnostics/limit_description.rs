@@ -15,7 +15,7 @@ pub struct LimitDescription {
     pub most: Option<u64>,
     /// The period of a rate limit in seconds, or `null` for other limits.
     pub per_s: Option<u64>,
-    /// Whether the provider reported the limit.
+    /// Whether the limit was reported by the provider instead of being configured in the gateway.
     pub is_providers: bool,
     /// The limit as text, e.g. `2,000,000 tokens per minute`.
     pub in_words: String,

@@ -59,9 +59,10 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// Whether the replay with the current limits matches what actually happened for every key.
     pub is_confirmed: bool,
-    /// Whether the predictions are precise for every key.
+    /// Whether the uncertainty of the prediction is small for every key: within 2% of the requests for rejections, and
+    /// 10% for the median queue time.
     pub is_close: bool,
-    /// The number of requests whose own limits may be affected by the changes.
+    /// The number of replayed requests that are subject to a limit that the changes may affect.
     pub requests_touched: u64,
     /// The result for all keys combined.
     pub all: PreviewComparison,
@@ -92,7 +93,7 @@ pub struct PreviewComparison {
     pub requests: u64,
     /// The number of additional requests that would be rejected.
     pub more_refused: u64,
-    /// The number of additional requests that would be served.
+    /// How many fewer requests would be rejected with the changed limits than with the current limits.
     pub served_after_all: u64,
     /// The recorded outcome.
     pub happened: PreviewOutcome,
@@ -102,9 +103,11 @@ pub struct PreviewComparison {
     pub changed: PreviewOutcome,
     /// The uncertainty of the values in `changed`.
     pub range: PreviewRange,
-    /// Whether `today` matches `happened`, within 2% of the requests for rejections and 10% for the median queue time.
+    /// Whether the replay with the current limits (`today`) matches the recorded outcome (`happened`). The rejections
+    /// must agree within 2% of the requests, and the median queue time within 10%.
     pub is_confirmed: bool,
-    /// Whether `range` is within the same tolerances as `is_confirmed`.
+    /// Whether the uncertainty of the prediction (`range`) is small: within 2% of the requests for rejections, and 10%
+    /// for the median queue time.
     pub is_close: bool,
 }
 

@@ -45,13 +45,15 @@ pub const UNDO: Endpoint<NoQuery, UndoGuardrailChangeRequest, GuardrailList> =
 /// A change to one guardrail.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetGuardrailRequest {
-    /// The version of the guardrail configuration that must still be current.
+    /// The expected current version of the guardrail configuration. The request fails if the configuration has changed
+    /// since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     /// The scope of `mode` and `allow`: `cluster` (the default), `team:NAME`, `key:NAME` or `model:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
-    /// The policy for content that cannot be scanned, `pass` or `refuse`, which all enforced guardrails share.
+    /// What to do with content that cannot be scanned, such as images: `pass` (allow) or `refuse` (reject). This
+    /// setting is shared by all guardrails in `enforce` mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
     /// The guardrail's own settings.
@@ -59,10 +61,11 @@ pub struct SetGuardrailRequest {
     pub rule: GuardrailUpdate,
 }
 
-/// The settings of a guardrail, of which omitted ones stay unchanged.
+/// Changes to a guardrail's settings. Omitted settings keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardrailUpdate {
-    /// The mode: `disabled`, `monitor` (the default for a new guardrail), `redact`, `enforce`, or `null` to inherit it.
+    /// The action on a match: `disabled`, `monitor` (only count, the default for a new guardrail), `redact` or
+    /// `enforce` (block). `null` inherits the mode from a wider scope.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub mode: Patch<String>,
     /// The regular expression to match.
@@ -75,10 +78,12 @@ pub struct GuardrailUpdate {
     /// The words or phrases to match, regardless of case.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub words: Patch<Vec<String>>,
-    /// The keywords, one of which must appear shortly before a match, or `null` to remove them.
+    /// The context keywords. A match counts only if one of them appears shortly before it. Set this to `null` to remove
+    /// the keywords.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub near: Patch<Vec<String>>,
-    /// The texts that never count as a match, each optionally starting or ending with `*`, or `null` to remove them.
+    /// The allowlist of texts that never count as a match. Each entry can start or end with a `*` wildcard. Set this to
+    /// `null` to clear the list.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub allow: Patch<Vec<String>>,
     /// The traffic to scan: `requests` (the default for an external guardrail), `answers` (responses) or `both`.
@@ -89,7 +94,7 @@ pub struct GuardrailUpdate {
     pub service: GuardrailServiceUpdate,
 }
 
-/// The settings of an external guardrail, of which omitted ones stay unchanged.
+/// Changes to the settings of an external guardrail service. Omitted settings keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardrailServiceUpdate {
     /// The URL of a service that implements the generic guardrail API from `LiteLLM`.
@@ -98,7 +103,7 @@ pub struct GuardrailServiceUpdate {
     /// The URL of a Presidio analyzer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub presidio: Option<String>,
-    /// The URL of the `tokligence-names` service.
+    /// The URL of a `tokligence-names` service, which detects names in text with a small model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub names: Option<String>,
     /// The endpoint URL of an Azure Content Safety resource, for Prompt Shields.
@@ -126,18 +131,20 @@ pub struct GuardrailServiceUpdate {
     /// The language of the text that Presidio analyzes, e.g. `en`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
-    /// The entity types that `presidio` or `names` detects, e.g. `PERSON`, or `null` for all types.
+    /// The entity types that a Presidio or `tokligence-names` service detects, e.g. `PERSON`, or `null` for all types.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub entities: Patch<Vec<String>>,
     /// The minimum confidence score of a match, as a percentage.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub score_percent_min: Option<u64>,
-    /// The maximum number of new characters that `names` scans per request, which defaults to 150,000.
+    /// The maximum number of characters of not yet scanned text that the `tokligence-names` service scans per request.
+    /// The default is 150,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 10_000_000))]
     pub new_characters_max: Option<u64>,
-    /// The policy for a request that exceeds `new_characters_max`: `pass` or `refuse` (the default).
+    /// What to do with a request that has more text to scan than `new_characters_max`: `pass` (allow) or `refuse`
+    /// (reject, the default).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub beyond: Option<String>,
     /// The version of the Bedrock guardrail, which is a number or `DRAFT` (the default).
@@ -148,27 +155,32 @@ pub struct GuardrailServiceUpdate {
 /// A change to the settings that apply to all guardrails.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateGuardrailSettingsRequest {
-    /// The version of the guardrail configuration that must still be current.
+    /// The expected current version of the guardrail configuration. The request fails if the configuration has changed
+    /// since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// The policy for content that cannot be scanned while a guardrail is enforced: `pass` or `refuse`.
+    /// What to do with content that cannot be scanned, such as images, while a guardrail is in `enforce` mode: `pass`
+    /// (allow) or `refuse` (reject).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
-    /// The complete list of tools whose calls contain the original values instead of placeholders.
+    /// The tools that receive the original values instead of redaction placeholders when the model calls them. The list
+    /// replaces the existing list.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub trusted_tools: Patch<Vec<String>>,
-    /// The scope for which to enable coding agent mode: `key:NAME`, `team:NAME` or `model:NAME`.
+    /// The key, team or model for which to enable coding agent mode, as `key:NAME`, `team:NAME` or `model:NAME`. This
+    /// mode keeps redaction from corrupting the files that a coding agent writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub coding_agent: Option<String>,
-    /// The scope for which to disable coding agent mode.
+    /// The key, team or model for which to disable coding agent mode, as `key:NAME`, `team:NAME` or `model:NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub no_coding_agent: Option<String>,
 }
 
-/// The condition for undoing the last guardrail change.
+/// A request to undo the last guardrail change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UndoGuardrailChangeRequest {
-    /// The version of the guardrail configuration that must still be current.
+    /// The expected current version of the guardrail configuration. The request fails if the configuration has changed
+    /// since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

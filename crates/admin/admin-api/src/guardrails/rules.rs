@@ -16,17 +16,20 @@ pub const LIST: Endpoint<NoQuery, NoBody, GuardrailList> =
 pub struct GuardrailList {
     /// The version of the guardrail configuration, which starts at 0 and increases with every change.
     pub version: u64,
-    /// The guardrails by name, which after a change are only the ones that the request specified.
+    /// The guardrails, ordered by name. In the response to a change, the list contains only the guardrails that the
+    /// request specified.
     pub rules: Vec<Guardrail>,
-    /// The keys, teams and models in coding agent mode.
+    /// The keys, teams and models in coding agent mode, which keeps redaction from corrupting the files that a coding
+    /// agent writes.
     pub coding_agents: Vec<GuardrailScope>,
-    /// The policy for content that cannot be scanned: `pass`, `refuse`, or `null` if none has been chosen.
+    /// What happens to content that cannot be scanned, such as images: `pass` (allow), `refuse` (reject), or `null` if
+    /// no policy has been chosen.
     pub unreadable: Option<String>,
-    /// The tools whose calls contain the original values instead of placeholders.
+    /// The tools that receive the original values instead of redaction placeholders when the model calls them.
     pub trusted_tools: Vec<String>,
     /// The status on each node, or an empty list if guardrails have never been configured.
     pub nodes: Vec<GuardrailNode>,
-    /// The IDs of the nodes that have not loaded this version.
+    /// The IDs of the nodes that have not loaded the current version of the guardrail configuration.
     pub behind: Vec<u64>,
 }
 
@@ -36,9 +39,10 @@ pub struct GuardrailList {
 pub struct Guardrail {
     /// The name of the guardrail.
     pub name: String,
-    /// The wording of `description` in earlier releases, which is kept for compatibility.
+    /// A description of the guardrail in the wording of earlier releases. It is kept for compatibility, so use
+    /// `description` instead.
     pub title: String,
-    /// The description of what the guardrail detects, which earlier releases omit.
+    /// A description of what the guardrail detects. Nodes that run an earlier release omit this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
     /// The type: `built_in`, `pattern`, `words`, `guardrail`, `presidio`, `names`, `prompt_shields`,
@@ -48,11 +52,11 @@ pub struct Guardrail {
     pub modes: Vec<GuardrailMode>,
     /// The traffic that is scanned: `requests`, `answers` (responses) or `both`.
     pub looks_at: String,
-    /// The keywords, one of which must appear shortly before a match.
+    /// The context keywords. A match counts only if one of them appears shortly before it.
     pub near: Vec<String>,
     /// The texts that never count as a match.
     pub allow: Vec<String>,
-    /// The additional exceptions for individual models, teams and keys.
+    /// The additional texts that never count as a match for individual models, teams and keys.
     pub allow_for: Vec<GuardrailAllowlist>,
     /// The maximum length of a match in bytes, or `null` for an external guardrail.
     pub longest: Option<u64>,
@@ -65,7 +69,8 @@ pub struct Guardrail {
     /// The settings of an external guardrail, with secrets redacted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<GuardrailService>,
-    /// The detection model, for the type `names`, or `null` if its service does not respond.
+    /// The model that detects names, for a guardrail of the type `names`. It is `null` if the `tokligence-names`
+    /// service does not respond.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub reads: Patch<NameDetectionModel>,
 }
@@ -76,7 +81,8 @@ pub struct Guardrail {
 pub struct GuardrailScope {
     /// The scope: `cluster`, `model:NAME`, `team:ID` or `key:ID`.
     pub r#for: String,
-    /// The name of the team or key, or `null` if it was deleted or the scope has another type.
+    /// The name of the team or key. It is `null` if the team or key was deleted, or if the scope is the cluster or a
+    /// model.
     pub name: Option<String>,
 }
 
@@ -91,7 +97,7 @@ pub struct GuardrailMode {
     pub mode: String,
 }
 
-/// A guardrail's additional exceptions in one scope.
+/// The additional texts that a guardrail never counts as a match for one model, team or key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GuardrailAllowlist {
@@ -120,10 +126,12 @@ pub struct GuardrailService {
     pub entities: Vec<String>,
     /// The minimum confidence score of a match, as a percentage.
     pub score_percent_min: u8,
-    /// The maximum number of new characters that are scanned per request, for the type `names`.
+    /// The maximum number of characters of not yet scanned text that are scanned per request, for a guardrail of the
+    /// type `names`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_characters_max: Option<u64>,
-    /// The policy for a request that exceeds `new_characters_max`: `pass` or `refuse`.
+    /// What happens to a request that has more text to scan than `new_characters_max`: `pass` (allow) or `refuse`
+    /// (reject).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub beyond: Option<String>,
     /// The ARN of a Bedrock guardrail.

@@ -46,7 +46,8 @@ pub struct GuardrailStats {
 pub struct GuardrailCounts {
     /// The name of the guardrail.
     pub rule: String,
-    /// The name of the key or team if `by` is set, or `null` for matches that belong to none.
+    /// The name of the key or team that the counts are for, if the query sets `by`. It is `null` for matches that
+    /// belong to no key or team.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub of: Patch<String>,
     /// The matches that were only counted.

@@ -19,7 +19,7 @@ pub const CANCEL: Endpoint<NoQuery, NoBody, BatchSummary> =
     Endpoint::new("delete", "/batches/{batch}", TAG, "cancel_batch", "Cancel a batch")
         .description("The gateway stops sending the batch's requests, and keeps the responses that are complete.");
 
-/// The position in the list of batches.
+/// The pagination parameters for listing batches.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListBatchesQuery {
     /// The `next` value of the previous page.
@@ -122,6 +122,7 @@ pub struct BatchProviderService {
     pub target: String,
     /// The number of requests that the provider's batch API has completed.
     pub answered: u64,
-    /// The reason why the provider's batch API receives no more requests, or `null` if it was not stopped.
+    /// The reason why the gateway stopped sending this batch's requests to the provider's batch API, or `null` if it
+    /// has not stopped.
     pub ended: Option<String>,
 }

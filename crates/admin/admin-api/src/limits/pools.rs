@@ -34,8 +34,8 @@ pub const DELETE: Endpoint<NoQuery, NoBody, ModelLimitsDeletion> =
 /// The options for reading the limits of models.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ModelLimitsQuery {
-    /// Whether to return the responding node's copy, which can be outdated but does not require a majority of the
-    /// cluster.
+    /// Whether to read the limits from the responding node's local copy. The copy can be outdated, but it is available
+    /// even if a majority of the cluster is not.
     #[serde(default, skip_serializing_if = "is_false")]
     pub stale: bool,
 }
@@ -76,10 +76,10 @@ pub struct ModelLimitValues {
     /// The maximum context length, in tokens. To change it, set `max_context_length` in the model's configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<u64>,
-    /// The maximum number of tokens in a burst. In a request, 0 selects the default.
+    /// The maximum number of tokens in a burst. When you update the limits, 0 selects the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_tokens: Option<u64>,
-    /// The maximum number of requests in a burst. In a request, 0 selects the default.
+    /// The maximum number of requests in a burst. When you update the limits, 0 selects the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_requests: Option<u64>,
     /// The behavior of a node that cannot reach a majority of the cluster: `fail_closed`, `fair_share` or `fail_open`.
@@ -113,7 +113,8 @@ pub struct ModelLimits {
     pub limits: ModelLimitValues,
     /// The current usage.
     pub usage: ModelLimitUsage,
-    /// The share of the limits that the responding node can use without a majority of the cluster.
+    /// The share of the limits that the responding node can use on its own while it cannot reach a majority of the
+    /// cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_share: Option<ModelLimitValues>,
     /// The limits in the responding node's configuration file, if they differ from the cluster's limits.
@@ -125,7 +126,8 @@ pub struct ModelLimits {
     /// The remaining backoff time after the provider rejected a request, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider_rests_ms: Option<u64>,
-    /// The origin of each limit that a schedule affects, e.g. `time rule night`. The keys are the same as in `sources`.
+    /// What set the current value of each limit that a schedule affects, e.g. `time rule night` for the schedule
+    /// `night`. The keys are limit names, such as `tokens`, `requests` and `concurrent`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub set_by: BTreeMap<String, String>,
     /// The source of each limit: `file` (the configuration file), `model` (the model's settings), `override` (a later

@@ -36,11 +36,11 @@ pub const ADJUST: Endpoint<NoQuery, AdjustQuotaRequest, ScopeQuotas> =
     Endpoint::new("post", "/quotas/{scope}/adjust", TAG, "adjust_quota", "Adjust the recorded usage of a quota")
         .description("The adjustment applies to the current period. Send an `Idempotency-Key` header to retry safely.");
 
-/// `GET /extras`
+/// `GET /extras` lists the temporary quota increases.
 pub const LIST_INCREASES: Endpoint<NoQuery, NoBody, QuotaIncreaseList> =
     Endpoint::new("get", "/extras", TAG, "list_quota_increases", "List temporary quota increases");
 
-/// `PUT /quotas/{scope}/extra`
+/// `PUT /quotas/{scope}/extra` increases a quota temporarily.
 pub const INCREASE: Endpoint<NoQuery, IncreaseQuotaRequest, ScopeQuotas> =
     Endpoint::new("put", "/quotas/{scope}/extra", TAG, "increase_quota", "Increase a quota temporarily")
         .description("The increase replaces an existing increase of the same quota, unless you set `on_top`.");
@@ -86,7 +86,8 @@ pub struct AdjustQuotaRequest {
 /// A request to increase a quota temporarily.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IncreaseQuotaRequest {
-    /// The name of the quota or budget, e.g. `tokens_per_day`. You can omit it to increase the only budget.
+    /// The name of the quota or budget, e.g. `tokens_per_day`. You can omit it to increase the budget of a key, user or
+    /// team that has exactly one budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<String>,
     /// The amount to add, in tokens, requests or nano-USD. It is required, and 0 cancels an existing increase.
@@ -117,7 +118,8 @@ pub struct QuotaStatus {
     pub pending: u64,
     /// The amount that is neither used nor reserved.
     pub left: u64,
-    /// The number of the current period, in hours, days, weeks or months since January 1970.
+    /// The sequence number of the quota's current period: the number of hours, days, weeks or months since January
+    /// 1970, depending on the quota.
     pub window: u64,
     /// The amount used in the previous period.
     pub used_before: u64,
@@ -128,7 +130,8 @@ pub struct QuotaStatus {
     /// The models that the quota applies to, if it does not apply to all models.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub models: Option<Vec<String>>,
-    /// The temporary increase that `limit` includes. It is reported only for a single key, user or team.
+    /// The temporary increase that is included in `limit`, if there is one. It is returned only when you get the quotas
+    /// of a single key, user or team.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub extra: Option<QuotaExtra>,
 }

@@ -17,7 +17,7 @@ pub const LIST: Endpoint<NoQuery, NoBody, ReplicaList> =
 pub const GET: Endpoint<NoQuery, NoBody, ModelReplicas> =
     Endpoint::new("get", "/replicas/{*model}", TAG, "get_replicas", "Get a model's replicas, shares and bookings");
 
-/// `PUT /guarantees/{model}`
+/// `PUT /guarantees/{model}` reserves a share of a self-hosted model's capacity for a team.
 pub const RESERVE: Endpoint<NoQuery, ReserveCapacityRequest, ModelReplicas> = Endpoint::new(
     "put",
     "/guarantees/{*model}",
@@ -35,14 +35,17 @@ pub const RESERVE: Endpoint<NoQuery, ReserveCapacityRequest, ModelReplicas> = En
 pub struct ReserveCapacityRequest {
     /// The name or ID of the team.
     pub team: String,
-    /// The percentage of the capacity of all ready replicas. It is required, and 0 cancels the share or booking.
+    /// The percentage of the capacity of all ready replicas to reserve for the team. It is required, and 0 cancels the
+    /// reservation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 100))]
     pub percent: Option<u8>,
-    /// The start of a booking, e.g. `tuesday 22:00` or `2026-12-29T22:00:00Z`. The default is the current time.
+    /// The start of a time-limited reservation (a booking), e.g. `tuesday 22:00` or `2026-12-29T22:00:00Z`. The default
+    /// is the current time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The end of a booking, e.g. `06:00`.
+    /// The end of a time-limited reservation (a booking), e.g. `06:00`. Omit both `from` and `until` for a permanent
+    /// reservation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
@@ -65,13 +68,13 @@ pub struct ModelReplicas {
     pub ready: u64,
     /// The desired number of replicas, for use by an autoscaler.
     pub wanted: u64,
-    /// The number of queued requests when `wanted` was last calculated.
+    /// The number of requests that were queued when the desired number of replicas (`wanted`) was last calculated.
     pub waiting: u64,
     /// The reason why the list of replicas may be outdated, or `null` if the last discovery succeeded.
     pub problem: Option<String>,
     /// The model's replicas.
     pub replicas: Vec<Replica>,
-    /// The teams' permanent shares, and their current and future bookings.
+    /// The capacity that is reserved for teams: permanent shares, and current and future time-limited bookings.
     pub guarantees: Vec<CapacityReservation>,
 }
 

@@ -35,7 +35,8 @@ pub const DELETE: Endpoint<NoQuery, NoBody, Schedule> =
          configuration file returns when that node restarts.",
     );
 
-/// The values that a schedule sets on one object. `of` identifies the object, and every other field is a setting.
+/// The settings that a schedule applies to one model, target, key, user, team or tier. The `of` entry identifies that
+/// object, e.g. `key:batch`, and every other entry is a setting, e.g. `tpm`.
 pub type ScheduledSettings = BTreeMap<String, Value>;
 
 /// A new schedule, or a change to a schedule.
@@ -81,7 +82,7 @@ pub struct Schedule {
     /// The time at which the schedule next starts or ends. It is omitted if the schedule is always active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_at: Option<String>,
-    /// The event at `next_at`: `begins` or `ends`.
+    /// Whether the schedule starts or ends at the time in `next_at`: `begins` or `ends`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// The result of comparing the schedule with the responding node's configuration file: `same` or `differs`. It is

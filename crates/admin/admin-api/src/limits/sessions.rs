@@ -78,7 +78,8 @@ impl Page for SessionList {
     const ITEMS: &str = "sessions";
 }
 
-/// An agent session. A session in the state `free` has only `id` and `state`.
+/// An agent session, which is a single run of an AI agent. If the session is no longer tracked, its `state` is `free`
+/// and it has only `id` and `state`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AgentSession {
@@ -87,7 +88,8 @@ pub struct AgentSession {
     /// The state: `open`, `spent` (a limit is exhausted), `stopped`, or `free` (the session is no longer tracked, and its
     /// name can be reused).
     pub state: String,
-    /// The name that the client specified, or `shared-DATE` for a day's requests that have no dedicated session.
+    /// The session name that the client specified. Requests without a dedicated session share one session per day,
+    /// which is named `shared-DATE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The ID of the session's API key.

@@ -103,7 +103,8 @@ pub struct ConfigExport {
     pub models: BTreeMap<String, JsonObject>,
     /// The name of the model that each alias points to.
     pub aliases: BTreeMap<String, String>,
-    /// The models and targets whose provider API key is omitted, as `MODEL` or `MODEL@TARGET`, if they were requested.
+    /// The models and targets whose provider API key is omitted from the export, as `MODEL` or `MODEL@TARGET`. The list
+    /// is present only if you set the `omitted_keys` query parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub omitted_keys: Option<Vec<String>>,
 }

@@ -45,13 +45,15 @@ pub const DELETE: Endpoint<NoQuery, NoBody, ModelDeletion> = Endpoint::new(
 /// A change to a model or to one of its targets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetModelRequest {
-    /// Whether the model must be new (`true`) or must exist (`false` or `null`). Omit the field to allow both.
+    /// Set this to `true` to only create a new model, or to `false` or `null` to only update an existing model. Omit
+    /// the field to allow both.
     #[serde(default, skip_serializing_if = "Patch::is_keep")]
     pub new: Patch<bool>,
     /// Whether to override a model of the same name in the configuration file.
     #[serde(default, skip_serializing_if = "is_false")]
     pub over_file: bool,
-    /// Whether to skip the test requests.
+    /// Whether to skip the test requests that the gateway otherwise sends to each target before it changes connection
+    /// settings.
     #[serde(default, skip_serializing_if = "is_false")]
     pub untested: bool,
     /// The settings to change, with the keys of a `[provider.local.NAME]` table in the configuration file. Common keys
@@ -82,7 +84,7 @@ pub struct ModelList {
     pub models: Vec<ModelListEntry>,
     /// The aliases.
     pub aliases: Vec<ModelAlias>,
-    /// The status of this version on each node.
+    /// Whether each node has applied the current version of the models and aliases.
     pub nodes: Vec<ModelSyncStatus>,
     /// The reasons why the responding node cannot serve some models.
     pub problems: Vec<String>,
@@ -161,7 +163,7 @@ pub struct ModelCapacity {
     /// The source of each limit: `file`, `model` (the model's settings), `override` or `time_rule` (a schedule).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sources: Option<BTreeMap<String, String>>,
-    /// The origin of the current value of each limit that a schedule affects.
+    /// What set the current value of each limit that a schedule affects, keyed by limit name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set_by: Option<BTreeMap<String, String>>,
 }
@@ -186,7 +188,8 @@ pub struct ModelDeletion {
     pub name: String,
     /// Whether the model was deleted, which is always true.
     pub removed: bool,
-    /// The model in the configuration file that applies again, or `null` if there is none.
+    /// The definition from the configuration file that now applies in place of the deleted model, or `null` if the file
+    /// has no model with this name.
     pub now: Option<ModelDetails>,
 }
 

@@ -63,7 +63,7 @@ pub struct SetTargetKeyRequest {
     pub options: TargetKeyOptions,
 }
 
-/// Omits the key.
+/// Formats the request without the provider API key, so that the key cannot appear in logs.
 impl fmt::Debug for SetTargetKeyRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SetTargetKeyRequest").field("options", &self.options).finish_non_exhaustive()
@@ -99,7 +99,8 @@ pub struct TargetKey {
     pub pool: String,
     /// The name of the target.
     pub target: String,
-    /// The source of the key: `command` if it was replaced, or `configuration` if it was reverted.
+    /// The source of the key: `command` if it was set through the admin API, or `configuration` if it was reverted to
+    /// the key in the configuration file.
     pub source: String,
     /// The time of the change, in RFC 3339 format.
     pub set_at: String,

@@ -40,6 +40,7 @@ pub struct BuiltinPrices {
     pub source: String,
     /// The models and wildcard patterns that have a list price and no other price.
     pub models: Vec<String>,
-    /// The list prices of these models. A wildcard pattern has none, because its price depends on the request.
+    /// The list prices of the models in `models`. Wildcard patterns have no entry, because their price depends on the
+    /// requested model.
     pub prices: Vec<ModelPrice>,
 }

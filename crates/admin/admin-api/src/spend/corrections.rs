@@ -63,7 +63,8 @@ pub struct PriceCorrection {
     pub from: String,
     /// Whether all past requests have been recalculated.
     pub done: bool,
-    /// The start time of the last recalculated request, or `null` if the correction is done.
+    /// The correction's progress, as the start time of the last request that has been recalculated. It is `null` if the
+    /// correction is done.
     pub has_come_to: Option<String>,
     /// The effect on each month.
     pub months: Vec<MonthCorrection>,
@@ -79,7 +80,8 @@ pub struct MonthCorrection {
     pub booked_in: String,
     /// The number of recalculated requests.
     pub calls: u64,
-    /// The number of those requests whose new cost is an estimate, because billing details are missing.
+    /// The number of recalculated requests whose new cost is only an estimate, because their billing details are
+    /// missing.
     pub estimated: u64,
     /// The cost of the requests before the correction, in nano-USD.
     pub before_nano_usd: i64,

@@ -5,7 +5,7 @@ use crate::{Endpoint, NoQuery, Row};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `PUT /spent-elsewhere`
+/// `PUT /spent-elsewhere` counts spend from another gateway toward budgets.
 pub const RECORD_SPEND: Endpoint<NoQuery, RecordExternalSpendRequest, ExternalSpendResult> = Endpoint::new(
     "put",
     "/spent-elsewhere",
@@ -18,7 +18,7 @@ pub const RECORD_SPEND: Endpoint<NoQuery, RecordExternalSpendRequest, ExternalSp
          up to the first invalid row.",
 );
 
-/// `PUT /used-elsewhere`
+/// `PUT /used-elsewhere` imports usage history from another gateway into reports.
 pub const IMPORT_USAGE: Endpoint<NoQuery, ImportUsageRequest, UsageImport> = Endpoint::new(
     "put",
     "/used-elsewhere",
@@ -43,7 +43,8 @@ pub struct ExternalSpend {
     pub scope: String,
     /// The name of the budget, e.g. `budget_nano_usd`.
     pub quota: String,
-    /// The label of the other gateway's budget period. A different label starts a new running total.
+    /// A label that identifies the budget period at the other gateway. Sending a different label than before starts a
+    /// new running total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub period: Option<String>,
     /// The total spend in the period so far, in nano-USD.
@@ -56,7 +57,7 @@ pub struct ExternalSpend {
 pub struct ExternalSpendResult {
     /// The number of rows that changed a budget's spend.
     pub counted: u64,
-    /// The scopes that were skipped because they do not have the specified budget.
+    /// The keys, users and teams that were skipped because they do not have the specified budget.
     pub without_quota: Vec<String>,
 }
 

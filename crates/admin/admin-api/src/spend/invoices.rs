@@ -46,7 +46,8 @@ pub struct InvoiceLine {
     /// The number of billed tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens: Option<u64>,
-    /// The number of amounts in this line that were rounded to cents. Each adds half a cent of tolerance.
+    /// The number of separate amounts that were rounded to cents and then added up in this line. Each amount increases
+    /// the comparison's tolerance by half a cent.
     #[serde(default)]
     pub rounded: u64,
 }
@@ -67,7 +68,7 @@ pub struct InvoiceReconciliation {
     pub billed_nano_usd: i64,
     /// The total recorded cost, in nano-USD.
     pub booked_nano_usd: i64,
-    /// Whether all rows match.
+    /// Whether the invoice matches the recorded usage for every day and model.
     pub agree: bool,
     /// The comparison for each day and model.
     pub rows: Vec<InvoiceComparison>,
@@ -102,6 +103,6 @@ pub struct InvoiceDifferenceReason {
     /// The type of reason: `price`, `class` (service tier), `outside` (requests that bypassed the gateway), `broken`
     /// (interrupted responses), `not_billed` or `unknown`.
     pub kind: String,
-    /// The explanation for users.
+    /// A human-readable explanation of the difference.
     pub what: String,
 }

@@ -45,7 +45,7 @@ pub struct ImportPricesRequest {
 pub struct CatalogPrice {
     /// The model name or wildcard pattern, or `MODEL@TARGET` for the price at one target.
     pub model: String,
-    /// The parts of the price.
+    /// The model's prices for tokens, tools and other units.
     #[serde(flatten)]
     pub price: PriceInput,
 }

@@ -78,13 +78,14 @@ optional_prices! {
     request_nano_usd,
 }
 
-/// The token prices for one service tier and for prompts above a given length.
+/// The token prices that apply to one service tier when the prompt is longer than `above_tokens`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PriceRate {
     /// The service tier: `standard`, `priority`, `flex`, `batch` or `ultrafast`.
     pub class: String,
-    /// The number of input tokens above which the rate applies to the whole request.
+    /// The prompt length threshold, in tokens. If a request has more input tokens, these prices apply to the whole
+    /// request.
     pub above_tokens: u64,
     /// The price of 1,000 input tokens, in nano-USD.
     pub input_nano_usd_per_1k: u64,

@@ -26,7 +26,7 @@ pub const DELETE: Endpoint<NoQuery, NoBody, PriceDeletion> =
     Endpoint::new("delete", "/prices/{*model}", PRICES_TAG, "delete_price", "Delete a model's prices")
         .description("If the configuration file has a price for the model, that price applies again.");
 
-/// The parts of a new price. A price whose amounts are all 0 is free.
+/// The new prices of a model for tokens, tools and other units. If all amounts are 0, the model is free.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PriceInput {
     /// The price of 1,000 input tokens, in nano-USD. It is required unless the model is free or has a media or per-unit
@@ -77,7 +77,7 @@ pub struct ImagePriceInput {
 /// The new price of a model.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SetPriceRequest {
-    /// The parts of the price.
+    /// The model's new prices for tokens, tools and other units.
     #[serde(flatten)]
     pub price: PriceInput,
     /// The date or time at which the price takes effect, e.g. `2026-12-01`. The default is the current time.
@@ -96,7 +96,8 @@ pub struct ModelPrice {
     pub model: String,
     /// The origin of the price: `database`, `configuration` or `builtin`.
     pub source: String,
-    /// The time at which a stored price takes effect, or `null` for other sources.
+    /// The time at which the price takes effect, if it is stored in the database. It is `null` for configured and
+    /// built-in prices.
     pub from: Option<String>,
     /// Whether a stored price was imported from a catalog. Only the list of prices includes this field.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,10 +182,11 @@ pub struct PriceLookupUpstream {
     pub host: String,
     /// The API format: `openai`, `anthropic` or `gemini`.
     pub dialect: String,
-    /// The name `MODEL@TARGET`, if this target's price can differ from the model's other targets.
+    /// The name under which to set this target's price, as `MODEL@TARGET`. It is present only if the price can differ
+    /// from the model's other targets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priced_as: Option<String>,
-    /// The names that a catalog can use for the model in its cloud and region, best match first.
+    /// The names under which a price catalog might list the model for its cloud provider and region, best match first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_catalogue: Vec<String>,
 }
@@ -195,7 +197,8 @@ pub struct PriceLookupUpstream {
 pub struct BuiltinPriceSetting {
     /// Whether built-in list prices apply to models that have no other price.
     pub enabled: bool,
-    /// Whether an administrator chose the setting.
+    /// Whether an administrator explicitly enabled or disabled built-in list prices, as opposed to the default
+    /// applying.
     pub set_by_admin: bool,
 }
 

@@ -24,7 +24,7 @@ pub const GET_REQUEST: Endpoint<NoQuery, NoBody, RequestUsage> =
     Endpoint::new("get", "/usage/{request}", USAGE_TAG, "get_request_usage", "Get the usage records for a request ID")
         .description("A request that is still running, or that the gateway rejected, has no usage records.");
 
-/// The selection of usage records.
+/// The filters, pagination and format for listing usage records.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ListUsageQuery {
     /// The period to list.
@@ -43,10 +43,10 @@ pub struct ListUsageQuery {
     /// Whether to list the newest records first, with the names of their API keys.
     #[serde(default, skip_serializing_if = "crate::is_false")]
     pub latest: bool,
-    /// The name, ID or prefix of the API key to filter by. It requires `latest`.
+    /// The name, ID or prefix of the API key to filter by. You can use this filter only with `latest=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The model to filter by. It requires `latest`.
+    /// The model to filter by. You can use this filter only with `latest=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
 }
@@ -87,7 +87,8 @@ pub struct UsageRecord {
     pub started_at: u64,
     /// The ID of the API key.
     pub key_id: String,
-    /// The name of the API key, or `null` if it is unknown. A list includes this field only with `latest`.
+    /// The name of the API key, or `null` if it is unknown. When you list usage records, this field is included only
+    /// with `latest=true`.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub key: Patch<String>,
     /// The ID of the user.

@@ -71,15 +71,18 @@ pub struct UsageSummary {
     pub sums: Vec<UsageGroup>,
 }
 
-/// The usage of one group. In a summary with one grouping, `of` and `name` identify the group. Otherwise, each grouping
-/// has its own field, which is an empty string for requests that have no such value.
+/// The usage totals of one group in a usage report. If the report has one grouping, `of` and `name` identify the group.
+/// With several groupings, a field for each grouping, such as `team` or `day`, identifies it, and is an empty string
+/// for requests without such a value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UsageGroup {
-    /// The group's ID, name, day or month, in a summary with one grouping.
+    /// The value that identifies the group: an ID, a name, a day or a month. It is present only if the report has
+    /// exactly one grouping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub of: Option<String>,
-    /// The name of the key, user or team, or else `null`, in a summary with one grouping.
+    /// The name of the group's key, user or team, or `null` for other groupings. It is present only if the report has
+    /// exactly one grouping.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     pub name: Patch<String>,
     /// The name of the API key, or its ID if the name is unknown.
@@ -103,7 +106,7 @@ pub struct UsageGroup {
     /// The requested model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
-    /// The target.
+    /// The target (provider endpoint) that received the group's requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider: Option<String>,
     /// The tag of the requests or of their API key.
@@ -144,7 +147,7 @@ pub struct UsageTotals {
     pub incomplete: u64,
     /// The number of attempts for which the provider returned a 4xx or 5xx status.
     pub provider_errors: u64,
-    /// The sum of `cut` and `lost`.
+    /// The number of attempts that were interrupted (`cut`) or have an unknown outcome (`lost`).
     pub interrupted: u64,
     /// The number of requests that the gateway rejected, which are not part of `calls`.
     pub rejected: u64,

@@ -19,7 +19,7 @@ pub const VERIFY: Endpoint<NoQuery, NoBody, UsageVerification> = Endpoint::new(
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct UsageVerification {
-    /// Whether there are no differences and no gaps.
+    /// Whether the usage records match all quota counters and no records might be missing.
     pub agree: bool,
     /// The number of quota periods that were compared.
     pub windows: u64,
@@ -41,11 +41,12 @@ pub struct UsageDifference {
     pub quota: String,
     /// The sequence number of the quota period.
     pub window: u64,
-    /// The amount counted for completed requests, or `null` if the period has no counter.
+    /// The usage of completed requests according to the cluster's quota counter, or `null` if the period has no
+    /// counter.
     pub ledger: Option<u64>,
     /// The amount reserved for running requests.
     pub pending: u64,
-    /// The total of the usage records.
+    /// The usage in the period according to the stored usage records.
     pub rows: u64,
 }
 

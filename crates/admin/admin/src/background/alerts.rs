@@ -66,7 +66,8 @@ pub fn start(
     });
 }
 
-/// The parts that each alert job needs.
+/// The dependencies that every alert job shares: the Raft leader handle, the identity store, and the webhook, if one is
+/// configured.
 #[derive(Clone)]
 struct Sender {
     leader: Leader,

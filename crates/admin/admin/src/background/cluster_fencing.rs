@@ -28,22 +28,25 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval while the database is not ready.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The timeout of one check. The measured distance to the database is added.
+/// The base timeout of one database check. It is extended by the measured network latency to the database.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of consecutive checks without a new heartbeat after which an old cluster is considered stopped.
 const MISSED_HEARTBEATS_MAX: u32 = 5;
 
-/// The number of checks that a new cluster makes at its first start for another running cluster on its database.
+/// The number of times that a new cluster, at its first start, checks whether another running cluster uses the same
+/// database.
 const STARTUP_CHECKS: u32 = 5;
 
-/// The number of checks for which a cluster on SQLite writes heartbeats after a new cluster has appeared.
+/// The number of consecutive database checks during which a cluster on SQLite writes heartbeats after it detects a new
+/// cluster. At other times, it writes none, to avoid needless writes.
 const HEARTBEAT_CHECKS: u32 = 30;
 
-/// For each old cluster, its heartbeat count and the number of checks for which that count has not changed.
+/// The heartbeat state of each cluster that this cluster replaces, by cluster ID. Each value is the last heartbeat
+/// count, and the number of consecutive checks in which that count has not changed.
 type HeartbeatCounts = BTreeMap<[u8; 16], (u64, u32)>;
 
-/// Another running cluster uses the database of a new cluster.
+/// The error for a new cluster whose database is already used by another running cluster.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cluster {cluster_id} is running and uses the same database, so each cluster would allow the full \
@@ -95,8 +98,8 @@ pub fn reject_second_cluster(
     })
 }
 
-/// The other clusters in the database. Each has a heartbeat count, the number of recent increases of that count, and
-/// the number of checks since the last increase.
+/// Tracks the other clusters that are registered in the database, by cluster ID. Each value is a tuple of the last
+/// heartbeat count, the number of recent increases of that count, and the number of checks since the last increase.
 #[derive(Debug, Default)]
 struct OtherClusters(BTreeMap<String, (u64, u32, u32)>);
 
@@ -120,19 +123,21 @@ impl OtherClusters {
         Ok(())
     }
 
-    /// Returns the ID of a running cluster. Two increases are required, because a single heartbeat may be a cluster's
-    /// last.
+    /// Returns the ID of another cluster that is running, if any. Its heartbeat count must have increased twice,
+    /// because a single heartbeat may be the last one before it stopped.
     fn running_cluster(&self) -> Option<&str> {
         self.0.iter().find(|(_, (_, increases, _))| *increases >= 2).map(|(id, _)| id.as_str())
     }
 
-    /// Returns whether another cluster may be waiting for this cluster's heartbeats.
+    /// Returns whether another cluster appeared or wrote a heartbeat within the last `HEARTBEAT_CHECKS` checks. Such a
+    /// cluster may be watching for this cluster's heartbeats.
     fn has_new_cluster(&self) -> bool {
         self.0.values().any(|(_, _, idle_checks)| *idle_checks < HEARTBEAT_CHECKS)
     }
 }
 
-/// Starts the job that checks the database until the node leaves the cluster.
+/// Starts the job that checks the database for signs that this cluster was replaced or duplicated. It runs until the
+/// node leaves the cluster.
 pub fn start_job(
     identity: Identity,
     group: Participant,
@@ -179,7 +184,9 @@ async fn check_repeatedly(
     }
 }
 
-/// Runs one check, and returns the reason if this node must exit.
+/// Checks whether this cluster was replaced, or was restored from a cluster that is still running, and returns the
+/// reason if this node must therefore exit. On the leader, also marks the clusters that this cluster replaces as
+/// replaced.
 async fn check_replacement(
     database: &Database,
     group: &Participant,
@@ -222,7 +229,8 @@ async fn check_replacement(
     Ok(None)
 }
 
-/// Tracks this cluster's own heartbeat count, which grows by more than one per check if two processes write heartbeats.
+/// Tracks this cluster's own heartbeat count in order to detect a second running copy of the cluster. With two writers,
+/// the count grows by more than one per check.
 #[derive(Debug, Default)]
 struct OwnHeartbeats {
     last_count: Option<u64>,

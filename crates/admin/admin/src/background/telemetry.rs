@@ -93,7 +93,8 @@ impl Telemetry {
         format!("{}/v1/telemetry", self.config.base_url.trim_end_matches('/'))
     }
 
-    /// Returns the ledger claim key for today's report, which ensures that it is sent once regardless of the leader.
+    /// Returns the key that a leader claims in the replicated ledger before it sends today's report. The claim ensures
+    /// that the report is sent only once per day, even if the leader changes.
     ///
     /// Each installation starts its day at a different time, so that they do not all report at midnight.
     fn daily_claim_key(&self) -> [u8; 16] {

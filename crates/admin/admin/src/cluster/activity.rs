@@ -9,7 +9,8 @@ use raft::Leader;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// The maximum time that another node can take to report its activity. The exchange adds the measured round trip.
+/// The maximum time that another node can take to report its activity. The measured network round-trip time to that
+/// node is added.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of rows in each list.
 const ROWS_MAX: usize = 20;

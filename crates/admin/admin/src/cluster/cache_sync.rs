@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of cached responses and their size in bytes, by hexadecimal cache ID.

@@ -11,18 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The finding kind for configuration files with different models.
+/// The `kind` of the issue that is reported when the nodes' configuration files declare different models.
 pub(crate) const FINDING: &str = "models_differ";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of models that one message lists.
 const LISTED_MAX: usize = 5;
 
-/// A hash of the settings of each model and alias in a file, by name. API keys are compared by their source, because
-/// each node may read them from its own location.
+/// A hash of the settings of each model and alias in a configuration file, by name. For provider API keys, only the
+/// configured source is hashed, because each node may read the key from its own location.
 type Entries = BTreeMap<String, String>;
 
 fn entries(file: &Config) -> Entries {
@@ -33,12 +33,13 @@ fn entries(file: &Config) -> Entries {
     models.chain(aliases).collect()
 }
 
-/// Returns one checksum of all entries.
+/// Returns one checksum over all model and alias hashes of a configuration file, so that nodes can compare their files
+/// cheaply.
 pub(crate) fn checksum(entries: &Entries) -> String {
     hex::encode(Sha256::digest(serde_json::to_vec(entries).unwrap_or_default()))
 }
 
-/// Returns the entries of this node's file.
+/// Returns the hash of each model and alias in this node's configuration file.
 pub(crate) fn local_entries(app: &App) -> Entries {
     entries(&app.pools.served_config().file)
 }
@@ -72,7 +73,8 @@ async fn check_drift(app: &App, leader: &Leader) -> Vec<String> {
     describe_differences(&std::iter::once((id, local)).chain(all).collect())
 }
 
-/// Describes the differences between the files, with one message for each kind of difference.
+/// Describes how the nodes' configuration files differ, with one message for each kind of difference. `all` contains
+/// each node's model and alias hashes, by node ID.
 fn describe_differences(all: &BTreeMap<u64, Entries>) -> Vec<String> {
     let names: BTreeSet<&String> = all.values().flat_map(BTreeMap::keys).collect();
     let mut found: BTreeMap<String, Vec<&str>> = BTreeMap::new();

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::format;
 
-/// The finding kind for nodes that use different databases. `TENANTS_MISSING` is the kind for missing tenants.
+/// The `kind` of the issue that is reported when nodes use different databases. `TENANTS_MISSING` is the kind for a
+/// database that lacks the cluster's keys, users and teams.
 pub(crate) const DATABASES_DIFFER: &str = "databases_differ";
 pub(crate) const TENANTS_MISSING: &str = "people_missing";
 
@@ -23,13 +24,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// is waiting for the result.
 const STARTUP_CHECKS: u32 = 100;
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An upper bound on tenant versions from the database. No key's limits are changed this often.
+/// The upper bound for the limits version of a key, user or team that comes from the database, because no limits are
+/// changed this often. Higher versions are timestamps, which marketplace limits use.
 const VERSION_MAX: u64 = 1_000_000_000;
 
-/// The maximum number of tenants that are looked up. A sample is enough to show whether this is the right database.
+/// The maximum number of keys, users and teams that the check looks up in the database. A sample is enough to show
+/// whether the node uses the right database.
 const SAMPLE_MAX: usize = 200;
 
 /// The database that a node uses.
@@ -37,7 +40,7 @@ const SAMPLE_MAX: usize = 200;
 pub(crate) struct NodeDatabase {
     /// The database's unique ID, or `None` while the database is not responding.
     pub(crate) id: Option<String>,
-    /// The database's file, or its host and name.
+    /// The database's file path (SQLite), or its host and database name (PostgreSQL).
     pub(crate) name: String,
 }
 
@@ -65,7 +68,8 @@ pub(crate) async fn databases_by_node(app: &App, leader: &Leader) -> BTreeMap<u6
     all
 }
 
-/// Starts the job that runs both checks.
+/// Starts the job that checks that all nodes use the same database, and that the database contains the keys, users and
+/// teams that the ledger tracks.
 pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
     let job = Job::new("database-comparison").uses_database();
     app.jobs().supervise(job, (app.clone(), quotas), |(app, quotas), reporter| Box::pin(run(app, quotas, reporter)));

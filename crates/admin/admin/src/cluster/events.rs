@@ -17,10 +17,11 @@ use std::time::Duration;
 use store::format::{self, rfc3339};
 use store::identity::quota_name;
 
-/// The maximum number of scopes whose quotas are shown for one log index.
+/// The maximum number of keys, users and teams whose quotas are included in the cluster state for a past log index.
 const QUOTAS_MAX: usize = 1_000;
 
-/// The number of consecutive log entries that are expected to include an entry with a timestamp.
+/// The number of consecutive log entries to scan when looking for a timestamp. Entries such as leader changes have
+/// none, so the timestamp of a following entry is used.
 const TIMESTAMP_SCAN_MAX: usize = 20;
 
 impl Capacity {
@@ -98,7 +99,8 @@ impl Capacity {
         Ok(low)
     }
 
-    /// Formats ledger time as this node's estimate of the wall-clock time.
+    /// Converts a timestamp from the ledger's clock to this node's estimate of the wall-clock time, formatted as RFC
+    /// 3339.
     fn format_wall_time(&self, stamp: Stamp) -> String {
         rfc3339(self.wall_us(stamp))
     }

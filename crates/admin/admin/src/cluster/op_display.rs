@@ -4,7 +4,8 @@ use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value};
 use store::format;
 
-/// Makes a serialized operation readable. Scopes are formatted as in URLs, and hashes as hexadecimal.
+/// Rewrites the JSON form of a log operation for human readers. Keys, users and teams are written as in admin API URLs,
+/// e.g. `key:ID`, and hashes are written in hexadecimal.
 pub(crate) fn humanize(value: Value) -> Value {
     match value {
         Value::Object(mut map) => {

@@ -17,8 +17,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::format::rfc3339;
 
-/// The maximum number of attempts to fence a node while the leader's time lags behind this node's time. `FENCE_RETRY_DELAY`
-/// is the delay between attempts.
+/// The maximum number of attempts to fence a dead node. An attempt can fail while the leader's clock lags behind this
+/// node's clock, so that the leader does not yet see the lease as expired. `FENCE_RETRY_DELAY` is the delay between
+/// attempts.
 const FENCE_ATTEMPTS_MAX: usize = 20;
 const FENCE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -138,7 +139,8 @@ impl Capacity {
         Err(conflict(format!("Node {id} cannot be fenced, because it has reconnected to the cluster.")))
     }
 
-    /// Returns a node's incarnation in the ledger and the time at which its lease expires.
+    /// Returns a node's incarnation, which identifies its current process in the ledger, and the time at which its
+    /// capacity lease expires.
     fn node_lease(&self, id: u64) -> Result<(Incarnation, Stamp), AdminError> {
         let row = self.leader.with_state(|state| {
             let renewed_at = state.node(NodeId(id))?.renewed_at();
@@ -166,13 +168,15 @@ impl Capacity {
         expires_at.and_then(certificate_warning).into_iter().chain(clock).collect()
     }
 
-    /// Surveys the cluster from this node.
+    /// Queries every cluster member and returns the cluster's status as this node sees it. With `thorough`, each member
+    /// first checks its whole ledger for corruption.
     pub(crate) async fn survey(&self, thorough: bool) -> ClusterStatus {
         survey(&self.leader, thorough).await
     }
 }
 
-/// Queries every member for its status. With `thorough`, each member first checks all of its ledger.
+/// Queries every cluster member and returns the cluster's status as this node sees it. With `thorough`, each member
+/// first checks its whole ledger for corruption.
 pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     let group = leader.group();
     let members = if thorough { group.inspect().await } else { group.survey().await };
@@ -195,7 +199,8 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     }
 }
 
-/// Builds a member's status with its digest at log index `mark`, or with its latest digest if `mark` is `None`.
+/// Builds the admin API view of one cluster member. It includes the member's ledger checksum at log index `mark`, or
+/// its latest checksum if `mark` is `None`.
 fn node_view(leader: &Leader, member: Member, status: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
     let role = match member.role {
         Role::Voter => "voter",

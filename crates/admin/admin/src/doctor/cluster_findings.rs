@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::rfc3339;
 
-/// The maximum time that a peer can take to survey the cluster. The exchange adds the measured round trip.
+/// The maximum time that another node can take to report which members it can reach. The measured network round-trip
+/// time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NODE_DOWN: &str = "node_down";
@@ -48,8 +49,8 @@ pub(crate) async fn reachable_nodes(leader: &Leader) -> Vec<u64> {
     members.filter(|(_, status)| status.is_some()).map(|(member, _)| member.id).collect()
 }
 
-/// Merges the findings of several endpoints, worst first. `running` contains the IDs of the nodes that returned them, so none of these
-/// nodes is reported as down.
+/// Merges the findings that several nodes reported, most severe first. `running` contains the IDs of the reporting
+/// nodes. They are evidently running, so a finding that one of them is down is changed to say that it is cut off.
 pub(super) fn merge_reports(findings: Vec<Finding>, running: &BTreeSet<u64>) -> Vec<Finding> {
     let running_node = |finding: &Finding| finding.about.parse().ok().filter(|id| running.contains(id));
     let cut_off: BTreeSet<u64> =
@@ -160,8 +161,8 @@ fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expi
     new_finding(PEERS_UNREACHABLE, &observer.to_string(), false, [summary, impact, next])
 }
 
-/// Reports a connection that failed because of a certificate or a version. Either side can be the cause, unless the node is down for the
-/// whole cluster.
+/// Returns a finding if `observer` cannot connect to `node` because of a certificate or version mismatch. The finding
+/// blames `node` only if it is down for the whole cluster (`is_down`), because otherwise either side may be at fault.
 fn rejected_connection(observer: u64, node: &ClusterNode, is_down: bool) -> Option<KeyedFinding> {
     let reason = node.refused.as_ref()?;
     let id = node.id;

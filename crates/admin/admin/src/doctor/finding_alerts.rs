@@ -24,13 +24,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The time for which a warning must persist before it is sent. Shorter problems resolve without intervention.
 const WARNING_DELAY: Duration = Duration::from_secs(60);
-/// The time for which a critical finding must persist. It is shorter because users are already affected.
+/// The time for which a critical finding must persist before an alert is sent. It is shorter than `WARNING_DELAY`
+/// because users are already affected.
 const CRITICAL_DELAY: Duration = Duration::from_secs(15);
 /// The time for which a finding must be absent before it counts as resolved.
 const RESOLVED_AFTER: Duration = Duration::from_secs(30);
 /// The maximum number of alerts that are queued while the webhook does not accept them.
 const QUEUED_MAX: usize = 100;
-/// The maximum time that another node can take to report its findings. The exchange adds the measured round trip.
+/// The maximum time that another node can take to report its findings. The measured network round-trip time to that
+/// node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A finding and its alert state.

@@ -25,13 +25,16 @@ const RETRY_LOOP_THRESHOLD: u64 = 20;
 const INCIDENT_RETENTION: Duration = Duration::from_secs(600);
 /// The usage, in thousandths of a limit, at which the limit is considered the cause of queuing.
 const SATURATED_PERMILLE: u64 = 500;
-/// The queue time after which another cause is reported if no limit is close to being reached.
+/// The queue time after which a model's queue is reported as an issue even though none of the model's limits is close
+/// to being reached. Shorter waits are normal, e.g. during a leader change.
 const UNEXPLAINED_WAIT_MIN: Duration = Duration::from_secs(5);
 
-/// The longest round trip between nodes that the longest election timeouts support.
+/// The longest supported network round trip between nodes, in milliseconds. Beyond it, even the longest allowed Raft
+/// election timeouts are too short.
 const ROUND_TRIP_MS_MAX: u128 = 350;
 
-/// A finding together with its subject.
+/// A `doctor` finding, preceded by the name of what it is about, such as a node, target or key. The name distinguishes
+/// findings of the same kind.
 pub(crate) type KeyedFinding = (String, Finding);
 
 pub(crate) fn new_finding(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> KeyedFinding {
@@ -56,14 +59,14 @@ pub(crate) fn scope_argument(scope: Scope, name: Option<&String>) -> String {
     name.map_or_else(|| format::scope(scope), |name| format!("{}:{name}", format::kind(scope.kind)))
 }
 
-/// Returns a scope as a sentence names it: `team "search"`.
+/// Formats a key, user or team for use in a message, e.g. `team "search"`. The ID is used if `name` is `None`.
 pub(crate) fn describe_scope(scope: Scope, name: Option<&String>) -> String {
     let name = name.cloned().unwrap_or_else(|| hex::encode(scope.id));
     format!("{} \"{name}\"", format::kind(scope.kind))
 }
 
-/// Merges this node's findings with those that only other nodes report. A finding from a node that called the provider
-/// is preferred, because that node knows the cause of the failure.
+/// Merges this node's findings with those of other nodes, keeping one finding per kind and subject. The local finding
+/// wins, unless only another node's finding contains the cause because that node called the failing provider.
 pub(crate) fn merge(local: Vec<KeyedFinding>, others: Vec<KeyedFinding>) -> Vec<Finding> {
     let key = |(about, finding): &KeyedFinding| {
         let about = if about.is_empty() { &finding.what } else { about };
@@ -189,7 +192,8 @@ fn check_peer_latency(app: &App) -> Vec<KeyedFinding> {
     app.limit_status.nodes_too_far().into_iter().map(finding).collect()
 }
 
-/// Reports duplicate clusters and nodes. Each duplicate admits the full amount of every limit again.
+/// Returns findings for a second cluster on the same database, or a second copy of a node. Each duplicate enforces
+/// limits separately, so every limit can be used twice.
 fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
     let is_reported =
         |kind: &str| kind != DuplicateInstances::COPIED_DATA || app.started_at.elapsed() < INCIDENT_RETENTION;
@@ -217,7 +221,8 @@ fn check_duplicates(app: &App) -> Vec<KeyedFinding> {
 /// The finding kind for a monthly report that was not delivered.
 pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 
-/// Reports notices, which need an operator's attention although no component has failed.
+/// Returns a finding for each of this node's notices. Notices are conditions that need an operator's attention although
+/// no component has failed, such as differing configuration files.
 fn check_notices(app: &App) -> Vec<KeyedFinding> {
     let finding = |(kind, summary): (&'static str, String)| {
         let pace_advice = burn_rate::advice(&summary);
@@ -262,7 +267,8 @@ fn check_notices(app: &App) -> Vec<KeyedFinding> {
     all.flat_map(|(kind, messages)| messages.into_iter().map(move |summary| (kind, summary))).map(finding).collect()
 }
 
-/// Reports past incidents that explain what clients observed.
+/// Returns findings for incidents that can explain errors or delays that clients saw: a recent stall of this node, lost
+/// usage journal entries, or conflicting copies of the ledger.
 fn check_incidents(app: &App) -> Vec<KeyedFinding> {
     let mut all = Vec::new();
     let node = node_subject(app);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The maximum number of models that a finding lists for each alternative.
 const LISTED_MAX: usize = 5;
 
-/// The way that a model is served without the failed target. The order is from worst to best.
+/// How a model's requests are served after one of its targets has failed. The variants are ordered from worst to best.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alternative {
     /// The model has fallbacks, and none of them is available.
@@ -22,7 +22,8 @@ enum Alternative {
     OtherTargets,
 }
 
-/// The affected models, grouped by the way that they are served.
+/// The impact of a failed target: the affected models, grouped by whether another target, a fallback model or nothing
+/// serves their requests.
 #[derive(Debug, Default)]
 pub(crate) struct Impact(BTreeMap<Alternative, BTreeSet<Arc<str>>>);
 
@@ -55,7 +56,7 @@ impl fmt::Display for Impact {
     }
 }
 
-/// The targets that this node can use at one moment.
+/// A snapshot that determines which targets this node can currently use, based on circuit breakers and target health.
 pub(crate) struct Availability<'a> {
     app: &'a App,
     open_circuits: BTreeSet<Arc<str>>,
@@ -81,8 +82,8 @@ impl<'a> Availability<'a> {
         impact
     }
 
-    /// Returns the way that a model is served without the failed target. Like the router, this tries the model's
-    /// fallbacks in order and ignores the fallbacks of a fallback.
+    /// Returns how the model `pool` is served without the target `failed`: by other targets, by a fallback model, or
+    /// not at all. Like the router, this tries the model's fallbacks in order and ignores the fallbacks of a fallback.
     fn alternative(&self, pool: &Pool, failed: Option<&str>) -> Alternative {
         if self.can_serve(pool, failed) {
             return Alternative::OtherTargets;

@@ -65,7 +65,7 @@ fn job_findings(node: &str, job: &JobStatus) -> Vec<KeyedFinding> {
     all
 }
 
-/// Returns the effect on users while a job does not work.
+/// Returns a sentence that describes the effect on users while the background job named `job` is not working.
 fn impact(job: &str) -> &'static str {
     match job {
         "key-changes" | "key-revocations" => "Changes to API keys and their limits can take effect late",

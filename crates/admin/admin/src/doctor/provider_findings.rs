@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::format::shell_quote;
 
-/// All targets of one name, which share a circuit breaker, and the model of each.
+/// All targets that have the same name and therefore share a circuit breaker. `pools[i]` is the model that `targets[i]`
+/// belongs to.
 #[derive(Default)]
 struct Provider<'a> {
     name: &'a str,
@@ -19,7 +20,8 @@ struct Provider<'a> {
     pools: Vec<&'a Pool>,
 }
 
-/// Returns at most one finding for each target name.
+/// Returns findings about targets that are failing, unresponsive or slower than usual, with at most one finding per
+/// target name.
 pub(crate) fn check_providers(app: &App) -> Vec<KeyedFinding> {
     let pools = app.pools.all();
     let mut providers: BTreeMap<&str, Provider<'_>> = BTreeMap::new();
@@ -57,7 +59,8 @@ impl Provider<'_> {
         Some(self.latency_finding(times, pools[0], &impact(&self.pools)))
     }
 
-    /// Returns the first symptom and the models of all targets that show one. The list is never empty.
+    /// Runs the check `symptom` on each of the provider's targets. Returns the first symptom found and the models of
+    /// all targets that have one, or `None` if no target has one.
     fn affected_models<T>(&self, symptom: impl Fn(&Target) -> Option<T>) -> Option<(T, Vec<&Pool>)> {
         let mut all = self.targets.iter().zip(&self.pools).filter_map(|(target, pool)| Some((symptom(target)?, *pool)));
         let (first, pool) = all.next()?;

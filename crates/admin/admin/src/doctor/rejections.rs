@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::rfc3339;
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A filter for rejected requests. A field that is `None` matches every request.

@@ -13,7 +13,8 @@ struct Faults {
     all: Vec<(&'static str, String)>,
 }
 
-/// Returns at most one finding of each kind for a model.
+/// Returns findings about unhealthy replicas and failed replica discovery, with at most one finding of each kind per
+/// model.
 pub(crate) fn check_replicas(app: &App) -> Vec<KeyedFinding> {
     // The impact reads the ledger too, so it is computed after the lock is released.
     let faults: Option<Vec<Faults>> =

@@ -64,7 +64,8 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
     );
 }
 
-/// The text before and after the team's name in a warning.
+/// The text that precedes the team's name in a budget warning. `TEAM_SUFFIX` follows the name, and `advice` uses both
+/// to extract the name again.
 const TEAM_PREFIX: &str = "At the current rate, team \"";
 const TEAM_SUFFIX: &str = "\" will exhaust its ";
 
@@ -72,7 +73,8 @@ fn warning(team: &str, budget_nano_usd: u64, day: &str) -> String {
     format!("{TEAM_PREFIX}{team}{TEAM_SUFFIX}{} budget by {day}", base::format::money(budget_nano_usd))
 }
 
-/// Returns the next step for a warning, with the name of the team that the warning is about.
+/// Returns the recommended commands for a budget warning. They include the team's name, which is extracted from the
+/// text of `warning`.
 pub(crate) fn advice(warning: &str) -> String {
     let team =
         warning.strip_prefix(TEAM_PREFIX).and_then(|rest| rest.rsplit_once(TEAM_SUFFIX)).map_or("", |(team, _)| team);

@@ -28,15 +28,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A reason for a node not being ready that starting other nodes cannot fix.
+/// The reason that a node reports for not being ready while it is being drained. Unlike a lost majority, this cannot be
+/// fixed by starting other nodes.
 pub(crate) const DRAINED_REASON: &str = "this node is being drained";
 pub(crate) const REMOVED_REASON: &str = "this node was removed from the cluster";
 pub(crate) const LEFT_REASON: &str = "this node has stopped participating in the cluster";
 
-/// The number of pools that are read in one batch. During the read, no log entry is applied and no request is admitted.
+/// The number of pools that are read from the ledger at a time. Reads are batched because each read blocks applying log
+/// entries and admitting requests.
 const READ_BATCH_SIZE: usize = 256;
 
-/// The longest wait for the leader in a read that must also work without a majority.
+/// The maximum time that a read waits for this node to catch up with the leader. After that, the read uses the local
+/// copy of the ledger, so that it also works without a majority.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The maximum number of attempts at a change when the same pool is being changed concurrently.
@@ -119,7 +122,8 @@ impl Capacity {
         }
     }
 
-    /// Builds the operator's view of a pool. Capacity that nodes have leased but not spent counts as available.
+    /// Builds the admin API view of a pool's limits and usage. `leased` is the capacity that nodes have leased from the
+    /// pool, and its unspent part is shown as available.
     fn pool_view(&self, pool: &LedgerPool, leased: HeldCapacity) -> ModelLimits {
         let context = self.seeds.get(&pool.name).and_then(|seed| seed.context);
         let declared = |limits: &PoolLimits, mode| {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// The maximum time that another node can take to respond. The measured network round-trip time to that node is added.
 const PEER_TIMEOUT: Duration = Duration::from_millis(250);
 /// The time for which the other nodes' responses are reused.
 const CACHE_TTL: Duration = Duration::from_millis(200);
@@ -35,7 +35,7 @@ pub(crate) struct PoolUsage {
     pub in_flight: u64,
 }
 
-/// The capacity that the nodes of the cluster hold.
+/// Tracks how much of each pool's capacity the cluster's nodes have leased and used, by querying the other nodes.
 #[derive(Debug)]
 pub(crate) struct ClusterUsage {
     shared: Arc<SharedAdmission>,
@@ -51,12 +51,12 @@ impl ClusterUsage {
         Self { shared, leader, peer_leases: Mutex::default(), last_query: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the capacity that this node holds.
+    /// Returns the capacity that this node has leased from each pool.
     fn local_leases(&self) -> LeasesByPool {
         self.shared.lock().holder.held_capacity(clock_now())
     }
 
-    /// Returns the total capacity that all nodes hold.
+    /// Returns the capacity that all nodes together have leased from each pool, using the other nodes' last reports.
     pub(crate) fn total_leases(&self) -> LeasesByPool {
         let mut all = self.local_leases();
         let others = self.peer_leases.lock().clone();
@@ -80,8 +80,8 @@ impl ClusterUsage {
         *last_query = Some(clock::boot());
     }
 
-    /// Estimates an unresponsive node's capacity from the ledger. All its permits may be in use, and its unspent units
-    /// count as lost.
+    /// Estimates from the ledger what capacity an unresponsive node has leased from each pool. All of its concurrency
+    /// permits are assumed to be in use, and its leased rate limit capacity is assumed to be spent.
     fn estimate_leases(&self, node: u64) -> LeasesByPool {
         let mut leases = LeasesByPool::new();
         let mut last = None;
@@ -98,7 +98,7 @@ impl ClusterUsage {
         }
     }
 
-    /// Returns the capacity that this node holds, in the format that is sent to peers.
+    /// Returns the capacity that this node has leased, encoded for other nodes as one row of numbers per pool.
     pub(crate) fn local_rows(&self) -> Vec<Vec<u64>> {
         encode(&self.local_leases())
     }
@@ -115,7 +115,8 @@ fn add(all: &mut LeasesByPool, more: &LeasesByPool) {
     }
 }
 
-/// Computes a pool's usage, given the capacity that the nodes hold.
+/// Computes a pool's cluster-wide usage from its ledger state and `leased`, the capacity that the nodes have leased
+/// from it.
 pub(crate) fn pool_usage(pool: &PoolView, leased: HeldCapacity) -> PoolUsage {
     let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
     let used = |kind: usize, bucket: BucketView| {
@@ -127,7 +128,7 @@ pub(crate) fn pool_usage(pool: &PoolView, leased: HeldCapacity) -> PoolUsage {
     }
 }
 
-/// Encodes the held capacity as one row per pool.
+/// Encodes a node's leased capacity as one row of numbers per pool.
 ///
 /// A row contains the pool ID, the requests in flight, the unspent units of each rate, and the used share of each rate.
 /// Later builds may write longer rows.

@@ -13,18 +13,20 @@ pub(crate) struct SeedTable(Arc<RwLock<SeedState>>);
 #[derive(Debug, Default)]
 struct SeedState {
     seeds: Seeds,
-    /// The models that were once added, used to recognize those that are no longer served.
+    /// The names of all models that were ever added through the admin API. They are used to recognize pools that are
+    /// left over from deleted models.
     once_added: BTreeSet<String>,
-    /// The pools that added models declare. All other pools are declared by the file.
+    /// The pools that are declared by models added through the admin API, by name. All other pools are declared by the
+    /// configuration file.
     cluster_entries: BTreeMap<String, ClusterEntry>,
 }
 
-/// The declaration of a pool by an added model.
+/// How a model that was added through the admin API declares a pool's limits.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterEntry {
-    /// The limit keys that the model's settings contain.
+    /// The configuration keys of the limits that the model's settings specify, e.g. `max_rpm`.
     pub(crate) keys: BTreeSet<String>,
-    /// The file's declaration of the same pool.
+    /// The configuration file's declaration of the same pool, if the added model overrides a model in the file.
     pub(crate) in_file: Option<PoolSeed>,
 }
 
@@ -48,22 +50,25 @@ impl SeedTable {
         self.0.write().seeds = Arc::new(seeds);
     }
 
-    /// Replaces the pools that added models declare.
+    /// Replaces the set of pools that are declared by models added through the admin API.
     pub(crate) fn put_cluster_entries(&self, entries: BTreeMap<String, ClusterEntry>) {
         self.0.write().cluster_entries = entries;
     }
 
-    /// Returns the declaration of a pool by an added model.
+    /// Returns the declaration of the pool `name` by a model that was added through the admin API, or `None` if no such
+    /// model declares it.
     pub(crate) fn cluster_entry(&self, name: &str) -> Option<ClusterEntry> {
         self.0.read().cluster_entries.get(name).cloned()
     }
 
-    /// Returns the declaration of a pool by this node's file.
+    /// Returns the declaration of the pool `name` in this node's configuration file, or `None` if the file does not
+    /// declare it.
     pub(crate) fn file_entry(&self, name: &str) -> Option<PoolSeed> {
         self.cluster_entry(name).map_or_else(|| self.get(name), |entry| entry.in_file)
     }
 
-    /// Records the models that were added at some point, whether or not they are still served.
+    /// Records the names of all models that were ever added through the admin API, including those that have since been
+    /// deleted.
     pub(crate) fn record_added_models(&self, models: BTreeSet<String>) {
         self.0.write().once_added = models;
     }

@@ -27,7 +27,8 @@ pub(crate) type Settings = Map<String, Value>;
 pub(crate) struct Limit {
     /// The name in the admin API.
     name: &'static str,
-    /// The keys for the value. Two keys are alternative units.
+    /// The configuration keys that set the limit's value. If there are two, they are alternatives with different units,
+    /// e.g. `max_rps` and `max_rpm`.
     pub(crate) value_keys: &'static [&'static str],
     burst_key: Option<&'static str>,
 }
@@ -102,19 +103,22 @@ fn declared_settings(config: &Config) -> BTreeMap<String, Settings> {
     all
 }
 
-/// Returns whether a declared key takes effect. The simple capacity model ignores all limits but the request rate.
+/// Returns whether the limit with the configuration key `key` takes effect. With the simple capacity model, only the
+/// request rate, its burst and the degraded mode do.
 fn applies(config: &Config, key: &str) -> bool {
     config.scheduling.capacity_model == CapacityModel::MultiDimensional
         || matches!(key, "max_rps" | "max_rpm" | "burst_requests" | DEGRADED_MODE)
 }
 
-/// Converts settings to the fields of `pool set`, which have the same names without `max_`.
+/// Converts limits from their configuration keys to a `PoolChange`, whose fields have the same names without the `max_`
+/// prefix.
 fn to_change(settings: &Settings) -> PoolChange {
     let fields = settings.iter().map(|(key, value)| (key.trim_start_matches("max_").to_owned(), value.clone()));
     serde_json::from_value(Value::Object(fields.collect())).expect("every key of a limit is a field of a pool change")
 }
 
-/// Returns the shortest settings that declare these limits. Equal limits give equal settings.
+/// Converts limits to their canonical configuration keys and values, omitting bursts that equal the default. Equal
+/// limits therefore give equal settings.
 fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
     let mut change = PoolChange::from_limits(limits, Some(mode));
     let defaults = PoolChange { burst_tokens: None, burst_requests: None, ..change }.apply_to(PoolLimits::default());
@@ -126,7 +130,8 @@ fn to_settings(limits: &PoolLimits, mode: DegradedMode) -> Settings {
     keys.filter_map(|key| Some((key.to_owned(), fields.get(key.trim_start_matches("max_"))?.clone()))).collect()
 }
 
-/// Returns `settings` after a patch, in the form of [`to_settings`]. In a patch, 0 removes a limit.
+/// Applies `patch` to `settings` and returns the result in the canonical form of [`to_settings`]. A value of 0 in the
+/// patch removes a limit.
 fn apply_patch(settings: &Settings, patch: &Settings) -> Settings {
     let before = to_change(settings);
     let change = to_change(patch);
@@ -137,7 +142,9 @@ fn apply_patch(settings: &Settings, patch: &Settings) -> Settings {
     )
 }
 
-/// Returns the patch for a declaration that changed from `before` to `after`. It has each limit that changed or that the change names.
+/// Returns the patch to write to the ledger when a pool's declared limits change from `before` to `after`. It contains
+/// each limit that differs, and each limit whose key was explicitly specified according to `is_named`. `current`
+/// contains the pool's limits in the ledger.
 fn patch(before: &Settings, after: &Settings, is_named: impl Fn(&str) -> bool, current: &Settings) -> Settings {
     let is_touched = |key: &str| is_named(key) || before.get(key) != after.get(key);
     let mut patch = Settings::new();

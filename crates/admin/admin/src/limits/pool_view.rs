@@ -48,7 +48,7 @@ pub(crate) struct PoolChange {
 }
 
 impl PoolChange {
-    /// Returns the change that sets the ledger's `limits`.
+    /// Builds a `PoolChange` that contains the given ledger `limits` and degraded mode.
     pub(crate) fn from_limits(limits: &PoolLimits, degraded_mode: Option<DegradedMode>) -> Self {
         let (tokens_per_sec, tokens_per_min) = split_rate(limits.tokens);
         let (rps, rpm) = split_rate(limits.requests);
@@ -142,8 +142,8 @@ impl PoolChange {
     }
 }
 
-/// Returns a per-minute limit that can be used in a single burst, which is how providers count. Keeps `now` if no value
-/// is given.
+/// Returns the token bucket for a `requested` per-minute limit. Its burst is the whole minute's amount, because that is
+/// how providers count. `None` keeps the current bucket `now`, and 0 removes the limit.
 fn per_minute_bucket(now: Option<BucketLimit>, requested: Option<u64>) -> Option<BucketLimit> {
     match requested {
         None => now,
@@ -212,8 +212,8 @@ fn parse_mode(name: String) -> Result<DegradedMode, AdminError> {
         .map_err(|_| AdminError::invalid("degraded_mode", "must be `fail_closed`, `fair_share` or `fail_open`"))
 }
 
-/// Returns a rate as either per second or per minute. The ledger stores the fraction, so the original unit is
-/// preserved.
+/// Returns a bucket's rate as `(per second, per minute)`, with at most one of the two set. The ledger stores the rate's
+/// period, so the original unit is preserved.
 fn split_rate(bucket: Option<BucketLimit>) -> (Option<u64>, Option<u64>) {
     match bucket.map(|bucket| bucket.rate) {
         None => (None, None),

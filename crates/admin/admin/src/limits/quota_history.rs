@@ -11,7 +11,8 @@ const QUARTER_HOUR_US: u64 = 900_000_000;
 /// The maximum length of a window in quarter hours. Only a lifetime quota has a longer window.
 const WINDOW_QUARTERS_MAX: u64 = 32 * 96;
 
-/// Returns the quota window that contains `wall_us`, for a tenant with the given clock.
+/// Returns the sequence number of the quota window that contains `wall_us`. `clock` is the tenant's own time zone
+/// offset, if it has one.
 pub(crate) fn window_at(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
     let windows = calendar.windows(wall_us);
     clock.map_or(windows, |clock| windows.with_offset(clock.ahead)).get(kind)
@@ -45,8 +46,8 @@ pub(crate) fn quota_amount(kind: QuotaKind, sum: &UsageSum) -> u64 {
     }
 }
 
-/// Returns the usage in a time range. The range is rounded to quarter hours if only totals are retained for that
-/// period.
+/// Returns the recorded usage totals for a time range, grouped by `by` and filtered by `only`. If the period's
+/// individual records have been deleted, the range is rounded to the quarter hours for which totals are kept.
 pub(crate) async fn totals_between(
     database: &Database,
     by: &[GroupBy],

@@ -102,7 +102,8 @@ impl QuotaLedger {
         view.map(|view| view.quotas.iter().map(|quota| self.usage_view(quota)).collect()).unwrap_or_default()
     }
 
-    /// Returns the state of a tenant's quota that has no usage.
+    /// Returns a `QuotaUse` with a zero limit and zero usage in the current window, for a tenant's quota that has no
+    /// recorded usage.
     pub(crate) fn empty_usage(&self, limits: &TenantLimits, kind: QuotaKind) -> QuotaUse {
         let window = limits.windows(self.windows()).get(kind);
         QuotaUse {

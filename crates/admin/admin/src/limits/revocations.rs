@@ -23,8 +23,9 @@ const RETENTION_DAYS: u64 = 366;
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
     leader: Leader,
-    /// The credentials that this node has confirmed as revoked but may not have applied yet. A member that was just
-    /// removed from the cluster never applies them.
+    /// The credentials whose revocation this node has committed to the cluster but may not have applied to its own
+    /// ledger copy yet. They are kept so that the node rejects them immediately, even if it was just removed from the
+    /// cluster and will never apply the revocation.
     unapplied_revocations: Arc<Mutex<Vec<Credential>>>,
 }
 
@@ -45,7 +46,8 @@ impl KeyLedger {
         self.revoke_until(credentials, until_day).await
     }
 
-    /// Revokes the secrets of a sign-in. The cluster keeps them only until shortly after they expire, because users sign out often.
+    /// Revokes the secrets of an SSO session when its user signs out. The cluster keeps these revocations only until
+    /// shortly after the session would have expired, because sign-outs are frequent.
     pub(crate) async fn sign_out(&self, hashes: &[KeyHash], expires_wall_us: u64) -> Result<(), AdminError> {
         let secrets = hashes.iter().map(|hash| Credential::Hash(hash.0)).collect();
         self.revoke_until(secrets, expires_wall_us / DAY_US + 2).await
@@ -74,7 +76,8 @@ impl KeyLedger {
         })
     }
 
-    /// Starts the job that drops revoked and changed keys from memory when this node applies them.
+    /// Starts the job that evicts revoked and changed API keys from this node's in-memory cache whenever the node
+    /// applies such a change to its ledger.
     pub fn start_invalidation(self, identity: &Identity) {
         let changes = self.leader.group().with_machine(raft::Replica::changes);
         identity.attach(Arc::new(self));

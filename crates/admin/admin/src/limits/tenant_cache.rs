@@ -14,7 +14,8 @@ pub(crate) struct Tenant {
     pub(crate) scope: Scope,
     pub(crate) limits: Limits,
     pub(crate) version: u64,
-    /// The tenant's model groups, each with its quotas.
+    /// The tenant's quotas for specific sets of models. Each entry has the stored definition with its model patterns,
+    /// and the same quotas as `Limits`.
     pub(crate) groups: Vec<(ModelQuotas, Limits)>,
     pub(crate) profile: Option<String>,
     /// The priority, if the tenant is an API key.
@@ -69,8 +70,8 @@ impl TenantCache {
 }
 
 impl Tenant {
-    /// Returns the limits that apply to the tenant's requests for a model with these names. The tenant's own limits
-    /// come first, followed by the limits of its model groups.
+    /// Returns the tenant's limits that apply to a request for the model with these `names`. The tenant's general
+    /// limits come first, paired with `None`. Each matching model-specific quota follows, paired with its definition.
     pub(crate) fn limits_for(&self, names: &[&str]) -> Vec<(TenantLimits, Option<&ModelQuotas>)> {
         let own_limits = self.limits.tenant(self.scope, self.version);
         let groups = self.groups.iter().filter(|(group, _)| names.iter().any(|name| group.patterns().allows(name)));

@@ -42,7 +42,8 @@ const POOL_LIMITS: [(&str, TimedKind); 5] = [
     ("output_tokens", TimedKind::OutputTokens),
 ];
 
-/// Builds the view of a schedule, including a comparison with this node's configuration.
+/// Builds the admin API view of a schedule. `in_file` is the serialized schedule of the same name in this node's
+/// configuration file, which the view compares with the ledger's version.
 pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> Schedule {
     let ConfiguredRule { days, from, to, time_zone, set } = serde_json::from_str(&rule.text).unwrap_or_default();
     let next = parse_hours(&rule.text).and_then(|hours| hours.next_boundary(wall_us));
@@ -67,8 +68,8 @@ pub(crate) fn base_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> Poo
     limits
 }
 
-/// Returns a pool's limits with each value that a rule has set replaced by the pool's base value.
-/// Manually set values are kept.
+/// Returns a pool's limits `now` with the effect of schedules undone: each scheduled value is replaced by the value
+/// that applies without a schedule. Unlike `base_limits`, this keeps manual overrides.
 pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let subject = TimedSubject::Pool(pool.into());
     let mut limits = now;
@@ -109,7 +110,8 @@ pub(crate) fn changed_kinds(change: &PoolChange) -> Vec<TimedKind> {
     POOL_LIMITS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect()
 }
 
-/// Returns the operation that stops schedules from overwriting a change's values, if any schedule refers to the pool.
+/// Returns the ledger operation that marks the limits in `change` as manually set, so that schedules do not immediately
+/// overwrite them. Returns `None` if no schedule refers to the pool.
 pub(crate) fn override_op(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
     let pool_subject = TimedSubject::Pool(pool.into());
     let kinds = changed_kinds(change);

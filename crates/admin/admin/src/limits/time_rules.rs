@@ -32,8 +32,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of attempts at a change when the schedules are being changed concurrently.
 const ATTEMPTS_MAX: usize = 10;
 
-/// The maximum time that a change waits until the schedule's state is known. This is one decision by the leader, under 400 ms at the largest
-/// supported distance (150 ms).
+/// The maximum time that a schedule change waits for the ledger to show which schedules are active. This takes one
+/// decision by the leader, which is under 400 ms at the largest supported network latency (150 ms).
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's handle to the schedules. Clones share the same state.
@@ -57,7 +57,8 @@ impl fmt::Debug for TimeRules {
 }
 
 impl TimeRules {
-    /// Starts the job that follows the clock and the ledger until the node shuts down.
+    /// Creates the handle, and starts the job that activates schedules by the wall clock and applies their values on
+    /// this node. The job runs until the node shuts down.
     pub(crate) fn start(app: Arc<App>, leader: Leader, identity: Identity, config: &Config) -> Self {
         let zone = config.quotas.time_zone.clone();
         let whole = |rule: &gateway_config::TimeRule| with_default_zone(rule.clone(), &zone);
@@ -107,7 +108,8 @@ impl TimeRules {
         }
     }
 
-    /// Applies the ledger's scheduled values to targets and priorities. Returns the hours of all schedules, by name.
+    /// Applies the active schedules' target weights and priorities from the ledger to this node. Returns the name and
+    /// active hours of every schedule.
     fn apply_scheduled(&self) -> Vec<(Arc<str>, Hours)> {
         self.with_rules(|rules| {
             for pool in self.0.app.pools.all() {
@@ -125,8 +127,8 @@ impl TimeRules {
         })
     }
 
-    /// Reports the schedules that are active according to the wall clock, unless the ledger already has that report.
-    /// Returns the time until the next check.
+    /// Tells the ledger which schedules are active according to this node's wall clock, unless the ledger already has
+    /// that information from this node. Returns the time until the next check.
     async fn report_active(&self, hours: &[(Arc<str>, Hours)]) -> Duration {
         if hours.is_empty() {
             return Duration::MAX;

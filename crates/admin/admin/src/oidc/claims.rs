@@ -8,7 +8,8 @@ use store::identity::{FederatedIdentity, ModelPatterns, Role};
 /// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";
 
-/// Returns the user or program that verified claims identify, or the reason why they are rejected.
+/// Maps a token's verified claims to the identity of a user or service, or returns the reason why the claims are
+/// rejected.
 pub(super) fn to_identity(issuer: &str, config: &Issuer, claims: &Value) -> Result<FederatedIdentity, &'static str> {
     let text = |path: &str| claim_strings(claims, path).into_iter().next();
     let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token has no `sub` claim")?;

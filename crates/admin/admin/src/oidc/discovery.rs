@@ -142,7 +142,8 @@ impl DiscoveryCache {
             .ok_or_else(|| "the identity provider is not responding".to_owned())
     }
 
-    /// Fetches the documents if that is still needed after acquiring the lock, and returns the cached state.
+    /// Acquires the fetch lock, and fetches the issuer's discovery document and keys if `is_needed` still returns true
+    /// and the refetch interval has passed. Returns the resulting cache contents.
     async fn refresh_if(&self, is_needed: impl Fn(&CachedDocuments) -> bool) -> CachedDocuments {
         let _turn = self.0.fetch_lock.lock().await;
         let mut known = self.snapshot();

@@ -171,8 +171,8 @@ fn merge_userinfo(claims: &mut Value, userinfo: Value) {
     }
 }
 
-/// Percent-encodes all but the unreserved characters. Google does not decode the client ID in the `Authorization`
-/// header, and its IDs contain `-` and `.`.
+/// Percent-encodes `text`, leaving the RFC 3986 unreserved characters unchanged. In particular, `-` and `.` must not be
+/// encoded, because Google's client IDs contain them and Google does not decode the ID in the `Authorization` header.
 fn percent_encode(text: &str) -> String {
     const RESERVED: &percent_encoding::AsciiSet =
         &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 const GOOGLE: &str = "https://accounts.google.com";
 const GITHUB_ACTIONS: &str = "https://token.actions.githubusercontent.com";
-/// The claims of a GitHub Actions token that another organization cannot choose. Source: docs.github.com, "OpenID
-/// Connect reference".
+/// The claims of a GitHub Actions token that identify the repository's owner and that another organization cannot
+/// imitate. Source: docs.github.com, "OpenID Connect reference".
 const GITHUB_OWNER_CLAIMS: [&str; 7] =
     ["repository_owner", "repository_owner_id", "repository", "repository_id", "sub", "enterprise", "enterprise_id"];
 
@@ -38,7 +38,8 @@ pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
     claims["uid"].as_str().filter(|uid| is_okta && !uid.is_empty())
 }
 
-/// Returns whether a group that `teams` does not map can name a team directly.
+/// Returns whether a group from the token may be used directly as a team name when the issuer's `teams` setting has no
+/// mapping for it.
 ///
 /// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must
 /// name the organization.
@@ -58,8 +59,9 @@ pub(super) fn allows_unmapped_teams(config: &Issuer, claims: &Value) -> Result<b
     Ok(true)
 }
 
-/// Returns whether Entra ID omitted the groups that the configuration reads.
-/// Source: learn.microsoft.com, "ID token claims reference", groups overage claim.
+/// Returns whether Microsoft Entra ID left the `groups` claim out of the token because the user has too many groups,
+/// and the issuer's configuration needs that claim. Source: learn.microsoft.com, "ID token claims reference", groups
+/// overage claim.
 pub(super) fn has_groups_overage(config: &Issuer, claims: &Value) -> bool {
     let is_read = config.team == "groups" || config.role == "groups";
     let is_omitted = !claims["_claim_names"]["groups"].is_null() || claims["hasgroups"] == true;

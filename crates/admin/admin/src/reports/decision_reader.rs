@@ -7,10 +7,12 @@ use std::ops::Range;
 use store::identity::{Identity, ReportSize};
 use store::usage::decisions::{self, SLOT_US, Slot, SlotSize};
 
-/// The maximum number of entries per batch, unless a single slot has more.
+/// The maximum number of decision records to read in one batch. A single ten-second slot that has more records is still
+/// read as a whole.
 const BATCH_ENTRIES_MAX: u64 = 30_000;
 
-/// A cursor over the slots in a time range that contain decisions.
+/// A cursor that reads the recorded admission decisions of a time range in batches. Decisions are stored in ten-second
+/// slots, and only slots that contain decisions are read.
 #[derive(Clone)]
 pub(crate) struct DecisionReader {
     identity: Identity,
@@ -37,8 +39,8 @@ impl DecisionReader {
         self.sizes.iter().map(|size| size.entries).sum()
     }
 
-    /// Drops the slots farthest from `wall_us` until at most `entries_max` entries or a single slot remain. Returns
-    /// whether any slot was dropped.
+    /// Drops the ten-second slots that are farthest from `wall_us` until at most `entries_max` decision records or a
+    /// single slot remain. Returns whether any slot was dropped.
     pub(crate) fn retain_nearest(&mut self, wall_us: u64, entries_max: u64) -> bool {
         let number = wall_us / SLOT_US;
         let count = self.sizes.len();

@@ -14,14 +14,14 @@ use std::time::Duration;
 use store::identity::Identity;
 use store::usage::decisions::{AttemptEnd, CallerIds, Entry, Head, SLOT_US, Slot, slot_for_request};
 
-/// The time for which a request from the last hour is polled, because its record may still be on the way to the database. The measured
-/// distance to the database is added.
+/// How long to keep polling for the decision record of a request from the last hour, because the record may still be on
+/// its way to the database. The measured network latency to the database is added.
 const RECORD_TIMEOUT: Duration = Duration::from_millis(750);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RECENT_WINDOW_US: u64 = 3_600_000_000;
 
-/// The windows around a given time in which requests are searched. The narrow window, which allows for how imprecisely
-/// users read a clock, is tried first.
+/// How far before and after a given time to search for a request, in microseconds. The narrow range is tried first and
+/// allows for users giving an imprecise time. The wide range is used if it finds nothing.
 const SEARCH_WINDOWS_US: [u64; 2] = [90_000_000, 900_000_000];
 /// The maximum number of entries that are read for one request's history, so that it is ready within a second.
 const READ_MAX: u64 = 300_000;
@@ -31,10 +31,11 @@ const READ_MAX: u64 = 300_000;
 pub(crate) struct RequestHistory {
     /// The request's attempts, in order. There is always at least one.
     pub(crate) attempts: Vec<(Head, Entry)>,
-    /// The number of rejections that share a record with this request's rejection.
+    /// The number of identical rejections in the same ten-second slot, including this request's rejection, or 0 if the
+    /// request was not rejected.
     pub(crate) identical_rejections: u64,
-    /// Whether the request arrived in a flood, so that its own ID was not recorded. The history then describes the
-    /// first of the requests that were counted together with it.
+    /// Whether the request was one of so many identical rejections that they were only counted, so that its own ID was
+    /// not recorded. The history then describes the first of those requests.
     pub(crate) is_in_flood: bool,
 }
 
@@ -85,7 +86,9 @@ impl RequestHistory {
         }
     }
 
-    /// Returns the flood that the request's process was counting when the request arrived, if there was exactly one.
+    /// Returns the history for a request whose ID was not recorded because it was one of many identical rejections that
+    /// were only counted. The count must come from the same gateway process and cover the request's arrival time.
+    /// Returns `None` unless exactly one kind of rejection matches.
     fn from_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
             let AttemptEnd::Rejected(rejection) = entry.details.end else { return false };
@@ -151,7 +154,8 @@ impl RequestHistory {
 }
 
 impl NearbyStats {
-    /// Counts a request and returns its rank. A higher rank means that the request is more in need of an explanation.
+    /// Adds a request to the statistics and returns its rank: whether it was rejected, its queue time, and its
+    /// closeness to `at_us`. A higher rank means that the request is more in need of an explanation.
     fn count(&mut self, attempts: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
         let last = attempts.last()?;
         let wait_us = attempts.iter().map(|entry| entry.details.queued_us()).sum::<u64>();

@@ -51,7 +51,8 @@ const USAGE_WORDS: [&str; 37] = [
     "on",
 ];
 
-/// The billed and recorded totals of some invoice lines and requests.
+/// The total cost and tokens that a provider billed, next to the totals that the gateway recorded for the corresponding
+/// requests.
 struct Totals {
     billed_nano_usd: i64,
     recorded_nano_usd: i64,
@@ -59,8 +60,8 @@ struct Totals {
     recorded_tokens: u64,
 }
 
-/// Extracts the normalized model name and the service tier from a name. For example, `Claude Opus 4.6` and
-/// `claude-opus-4-6-20260101` are the same model.
+/// Parses an invoice item or model name into a normalized model name and a service tier. For example, `Claude Opus 4.6`
+/// and `claude-opus-4-6-20260101` yield the same model name.
 pub(crate) fn parse_item_name(name: &str) -> (String, &'static str) {
     let name = name.rsplit('/').next().unwrap_or(name).to_lowercase();
     let mut words: Vec<&str> = name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
@@ -80,7 +81,8 @@ pub(crate) fn parse_item_name(name: &str) -> (String, &'static str) {
     (words.join("-"), class)
 }
 
-/// Compares one day's invoice lines with its recorded requests. `calls` must use the provider's model names.
+/// Compares one day's invoice lines with the requests that the gateway recorded on that day, and returns one comparison
+/// per model. `calls` must use the provider's model names.
 pub(crate) fn compare(day: &str, lines: &[InvoiceLine], calls: &[ProviderDay]) -> Vec<InvoiceComparison> {
     let mut models: BTreeMap<String, (Vec<&InvoiceLine>, Vec<&ProviderDay>)> = BTreeMap::new();
     lines.iter().for_each(|line| models.entry(parse_item_name(&line.item).0).or_default().0.push(line));
@@ -131,7 +133,8 @@ fn is_within_tolerance(sums: &Totals, lines: &[&InvoiceLine]) -> bool {
     sums.billed_nano_usd.abs_diff(sums.recorded_nano_usd) <= HALF_CENT.saturating_mul(rounded)
 }
 
-/// Explains why the totals differ for one service tier of a model.
+/// Returns the reasons why the billed cost differs from the recorded cost for the service tier `class` of one model.
+/// `is_split` is whether the invoice has separate lines for each model.
 fn explain_tier(
     class: &str,
     is_split: bool,
@@ -231,7 +234,8 @@ fn explain_cost(
     }
 }
 
-/// Uses the invoice's token count to distinguish differences in usage from differences in price.
+/// Explains a cost difference by comparing the invoice's token count (`tokens`) with the recorded count, which shows
+/// whether the usage or the price differs. Reports each cause through `add_reason`.
 fn explain_by_tokens(
     totals: &Totals,
     tokens: u64,

@@ -21,12 +21,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// The warm-up period before the requested time range, during which requests fill the pools' queues as they originally
-/// did.
+/// How long before the requested time range a replay starts. Requests in this warm-up period fill the simulated queues,
+/// so that the range starts under its original load.
 const WARM_UP_US: u64 = 120_000_000;
 
-/// The number of entries above which a replay advances in steps of `STEP_US`. Simulating each message between node and
-/// leader would take 30 µs per request.
+/// The maximum number of recorded entries that a replay simulates exactly. A larger replay advances in time steps of
+/// `STEP_US`, because simulating every message between node and leader takes 30 µs per request.
 const EXACT_ENTRIES_MAX: u64 = 1_000_000;
 const STEP_US: u64 = 100_000;
 
@@ -34,7 +34,8 @@ const STEP_US: u64 = 100_000;
 const RUNNING_MAX: usize = 2;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Runs replays. Clones share the same concurrency limit.
+/// Replays recorded requests to simulate the effect of different limits. Clones share one cap on the number of
+/// concurrent replays.
 #[derive(Clone)]
 pub(crate) struct Replays {
     app: Arc<App>,
@@ -46,7 +47,8 @@ pub(crate) struct Replays {
 pub(crate) struct Outcome {
     /// The time range that was replayed. It starts no earlier than the first record.
     pub(crate) time: Range<u64>,
-    /// The longest step that the replay may have taken, or 0 if it did not use steps.
+    /// An upper bound on the simulation's time step, in microseconds. It is 0 if the replay was exact and used no time
+    /// steps.
     pub(crate) step_us: u64,
     /// The outcomes that were actually recorded.
     pub(crate) recorded: RecordedOutcomes,
@@ -57,7 +59,7 @@ pub(crate) struct Outcome {
 /// A running replay under one set of limits.
 struct ReplayWorker<'a> {
     scenario: &'a Scenario,
-    /// The tenants whose earlier usage has been passed to this replay.
+    /// The keys, users and teams whose quota usage from before the replayed range has already been sent to this worker.
     seen: HashSet<Scope>,
     batch_sender: mpsc::Sender<(Vec<StreamLimits>, Arc<Batch>)>,
     result_receiver: oneshot::Receiver<ReplayResult>,
@@ -73,7 +75,8 @@ impl Replays {
         CurrentLimits::capture(&self.app, &self.quotas)
     }
 
-    /// Replays the requests in a time range, limited to the latest `entries_max` entries.
+    /// Replays the requests recorded during `time` once for each scenario. If there are more than `entries_max`
+    /// recorded entries, only the latest are replayed.
     pub(crate) async fn run(
         &self,
         current: &CurrentLimits,
@@ -149,7 +152,8 @@ impl<'a> ReplayWorker<'a> {
         Ok(Self { scenario, seen: HashSet::new(), batch_sender: work, result_receiver: end })
     }
 
-    /// Returns the limits that apply to a stream of requests in this scenario.
+    /// Returns the model and tenant limits that apply to `stream` (one caller's requests to one model) in this worker's
+    /// scenario.
     async fn stream_limits(
         &mut self,
         current: &CurrentLimits,

@@ -4,10 +4,11 @@ use super::Admin;
 use engine::active_findings::Finding;
 use store::format::rfc3339;
 
-/// The number of keys that the finding lists.
+/// The maximum number of API keys that are named in the warning about keys with more access than their team.
 const LISTED_MAX: usize = 50;
 
-/// Returns the findings. They are omitted while the database is unavailable, which is reported separately.
+/// Returns `gateway doctor` warnings about personal API keys that never expire and keys with more access than their
+/// team. Returns none while the database is unavailable, because a separate check reports that outage.
 pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let mut found = Vec::new();
     let warning = |kind: &str, summary: String, impact: &str, next: String| Finding {

@@ -23,11 +23,13 @@ use store::format::{rfc3339, shell_quote};
 use store::identity::Tier;
 use store::usage::decisions::ReachedLimitOwner;
 
-/// The maximum number of rows in each list.
+/// The maximum number of rows in each list of the advice report.
 const LINES_MAX: usize = 25;
-/// The maximum number of models, and of keys, for which an increase is simulated. Each simulation is a replay.
+/// The maximum number of models for which more capacity is simulated, and of keys for which a higher tier is simulated.
+/// Each simulation costs a full replay.
 const CANDIDATES_MAX: usize = 2;
-/// A limit counts as reached daily if it is reached on at least this many out of ten days with usage.
+/// The threshold for reporting a limit as "reached daily", in tenths. A value of 8 means that the limit was reached on
+/// at least 80% of the days with usage.
 const DAILY_THRESHOLD_TENTHS: u64 = 8;
 
 pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>) -> handler::Outcome<Advice> {
@@ -71,8 +73,8 @@ pub(super) async fn advice(State(admin): State<Admin>, input: Input<AdviceQuery>
     }))
 }
 
-/// Returns three lists of limits: never reached, reached daily, and reached sometimes. The first list starts with the
-/// least used limit, and the other two start with the worst.
+/// Sorts limits into three lists: never reached, reached daily, and reached sometimes. The first list starts with the
+/// least used limit, and the other two start with the limit that rejected the most requests.
 async fn classify_limits(admin: &Admin, bindings: &LimitEffects) -> [Vec<LimitAdvice>; 3] {
     let mut lists: [Vec<&LimitUse>; 3] = Default::default();
     for usage in bindings.limits.iter().filter(|usage| usage.days_used > 0) {
@@ -159,7 +161,7 @@ fn contention_rows(bindings: &LimitEffects, keys: &BTreeMap<Scope, (&str, &Tally
     rows.collect()
 }
 
-/// Returns the keys whose requests were queued, longest total wait first.
+/// Returns the scope, name and request statistics of each key whose requests were queued, longest total wait first.
 fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a str, &'a Tally)> {
     let mut all: Vec<_> = keys
         .iter()
@@ -170,7 +172,8 @@ fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a 
     all
 }
 
-/// A candidate improvement to simulate.
+/// A possible change, such as more capacity for a model or a higher tier for a key, whose benefit is estimated with a
+/// replay.
 struct CandidateChange {
     /// A description of the change, worded as the start of a sentence.
     description: String,
@@ -233,8 +236,8 @@ async fn candidate_changes(
 }
 
 impl CandidateChange {
-    /// Describes the change's effect on the targeted requests and on all other requests, given the replays without and
-    /// with the change.
+    /// Builds a recommendation that describes how this change affects the requests that it is meant to help, and all
+    /// other requests. `runs` contains the replay without the change, then the replay with it.
     fn recommendation(&self, runs: [(&Outcome, &[Tally]); 2]) -> Recommendation {
         let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
             let mut sums = [Tally::default(), Tally::default()];

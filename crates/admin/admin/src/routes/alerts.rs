@@ -23,7 +23,8 @@ pub(super) async fn test(State(admin): State<Admin>, _: Input) -> Outcome<AlertT
     Ok(Reply::ok(&AlertTest { alerts: delivery(alerts), heartbeat: delivery(heartbeat) }))
 }
 
-/// Describes the result of sending a message. `None` means that the message has no recipient.
+/// Converts the result of sending a test alert or heartbeat to its API representation. `result` is `None` if no URL is
+/// configured for that message.
 fn delivery(result: Option<Result<(), DeliveryError>>) -> AlertDelivery {
     let state = match result {
         None => "not_set",

@@ -89,14 +89,14 @@ pub fn router(admin: Admin) -> Router {
     user_routes().into_iter().fold(admin_api, add).with_state(admin.clone())
 }
 
-/// The credential that a route requires, for the manual and for tests.
+/// The credential that a route requires. Used by tests and to generate the route table in the documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
     /// No credential.
     None,
-    /// A credential of this kind.
+    /// The route requires the credential that the text describes, e.g. "An SSO session".
     Credential(&'static str),
-    /// One of these roles.
+    /// The caller must have one of the listed roles.
     Roles(Vec<Role>),
 }
 
@@ -126,7 +126,8 @@ const MODEL_BASES: [&str; 11] = [
     "/anthropic/v1/v1",
 ];
 
-/// Model routes. `api/src/credential.rs` checks their key, its scopes and its IP allow-lists.
+/// The method and path of model API routes. For these routes, `api/src/credential.rs` checks the API key, its scopes
+/// and its IP allow-lists.
 const MODEL_ROUTES: [(&str, &str); 20] = [
     ("post", "/chat/completions"),
     ("post", "/embeddings"),
@@ -150,7 +151,7 @@ const MODEL_ROUTES: [(&str, &str); 20] = [
     ("post", "/messages/batches/{id}/cancel"),
 ];
 
-/// Routes without a credential that other crates serve.
+/// The method and path of the routes that require no credential and are served by other crates.
 const PUBLIC_ROUTES: [(&str, &str); 12] = [
     ("get", "/health"),
     ("get", "/health/live"),
@@ -166,7 +167,8 @@ const PUBLIC_ROUTES: [(&str, &str); 12] = [
     ("post", "/console/sign-out"),
 ];
 
-/// Console pages. They call the operator routes with the credential in the session's cookie.
+/// The method and path of the web console's routes. Their handlers call the admin API with the credential from the
+/// session cookie.
 const CONSOLE_ROUTES: [(&str, &str); 5] = [
     ("get", "/console"),
     ("get", "/console/"),
@@ -175,7 +177,8 @@ const CONSOLE_ROUTES: [(&str, &str); 5] = [
     ("post", "/console/call"),
 ];
 
-/// Returns every route of a node with its rule. A model route appears once, under `/v1`.
+/// Returns every route that a node serves, with the credential that it requires. Model routes are served under several
+/// base paths, but are listed only once, under `/v1`.
 pub fn route_rules() -> Vec<RouteRule> {
     let operator = operator_routes().into_iter().map(|route| {
         let requirement = match route.access() {
@@ -203,7 +206,8 @@ pub fn route_rules() -> Vec<RouteRule> {
         .collect()
 }
 
-/// Returns the paths that a router serves and the route table lacks. Debug builds of a node check this at startup, so every test fails.
+/// Returns the paths that `router` serves but that have no access rule in the route table. Debug builds check this at
+/// startup, so a missing rule fails every test that starts a node.
 pub fn paths_without_rule(router: &Router) -> Vec<String> {
     let rules = route_rules();
     let has_rule = |path: &str| {

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use store::identity::ExternalChange;
 
-/// The description of a route's changes in the audit log.
+/// The state of `audit_middleware`: how one route's changes are recorded in the audit log.
 #[derive(Clone, Debug)]
 pub(super) struct AuditAction {
     pub(super) admin: Admin,
@@ -20,7 +20,7 @@ pub(super) struct AuditAction {
     pub(super) action: String,
     /// The kind of object that is changed, e.g. `pool`.
     pub(super) kind: &'static str,
-    /// Whether the request body describes the change.
+    /// Whether the request has a body that should be stored as the details of the audit entry.
     pub(super) has_body: bool,
 }
 
@@ -65,14 +65,15 @@ pub(super) async fn audit_middleware(
     response
 }
 
-/// Returns a schedule as it is before the change, or null if it does not exist.
+/// Returns the current definition of the schedule `name` as JSON, for the audit entry's `before` field. Returns null if
+/// the schedule does not exist.
 fn rule_before(admin: &Admin, name: &str) -> Value {
     let found = admin.time_rules.list().into_iter().find(|view| view.name == name);
     found.and_then(|view| serde_json::to_value(view.rule).ok()).unwrap_or_default()
 }
 
-/// Returns the values that would undo a change to a pool's limits. These are all current limits, plus 0 for each limit
-/// that the change adds.
+/// Returns the JSON that would undo the limit change in `body`, for the audit entry's `before` field. It contains all
+/// current limits of `model`, plus 0 for each limit that the change adds.
 async fn limits_before(admin: &Admin, model: &str, body: &Value) -> Option<Value> {
     let pool = admin.capacity.list_local_pools().await.into_iter().find(|pool| pool.model == model)?;
     let Value::Object(mut before) = serde_json::to_value(pool.limits).ok()? else { return None };

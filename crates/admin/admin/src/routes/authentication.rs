@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::identity::{Actor, ConsoleSession, KeyRef, LedgerView, LookupError, Role, RouteGroup};
 
-/// Runs the route if its rule allows the caller.
+/// Middleware that authenticates the caller and runs the handler only if the route's access rule allows that caller.
 pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, request: Request, next: Next) -> Response {
     if access == Access::Public {
         return next.run(request).await;

@@ -40,7 +40,7 @@ pub(super) async fn cancel(State(admin): State<Admin>, PathName(name): PathName,
     Ok(Reply::ok(&summaries(&admin, &[batch]).await[0]))
 }
 
-/// Returns the API form of batches.
+/// Converts stored batches to the summaries that the admin API returns, looking up the name of each batch's API key.
 async fn summaries(admin: &Admin, batches: &[Batch]) -> Vec<BatchSummary> {
     let key = |batch: &Batch| Scope { kind: ScopeKind::Key, id: batch.key_id };
     let mut keys: Vec<Scope> = batches.iter().map(key).collect();
@@ -65,7 +65,8 @@ async fn summaries(admin: &Admin, batches: &[Batch]) -> Vec<BatchSummary> {
     batches.iter().map(summary).collect()
 }
 
-/// Returns the typed form of [`Batch::details`].
+/// Returns a batch's cost, budget and completion forecast for the admin API. This is the typed equivalent of
+/// [`Batch::details`].
 fn details(batch: &Batch) -> BatchDetails {
     let progress = &batch.progress;
     BatchDetails {

@@ -13,14 +13,16 @@ use gateway_config::list_prices;
 use gateway_config::prices::Prices;
 use store::served_models::ServedModel;
 
-/// Returns the models without a price of their own that have a list price at one of their targets.
+/// Returns the models to which built-in list prices apply: those that have no custom price and at least one target with
+/// a list price.
 pub(super) fn covered_models(admin: &Admin) -> Vec<ServedModel> {
     let mut models = admin.prices.without_own_price();
     models.retain(|served| served.has_list_prices() || served.list_prices().any(|(_, price)| price.is_some()));
     models
 }
 
-/// Returns a row for each list price of these models. Behind a pattern, the price depends on the requested name, so it has none.
+/// Returns one API row for each built-in list price of `models`. Models that are defined by a name pattern get no rows,
+/// because their price depends on the requested name.
 fn rows(models: &[ServedModel]) -> Vec<ModelPrice> {
     let model_rows = |served: &ServedModel| {
         let rows = served.list_prices().filter_map(|(upstream, price)| {

@@ -14,8 +14,8 @@ use store::cache_settings::TenantCacheSettings;
 use store::format::{self, rfc3339};
 use store::identity::{ModelPatterns, StoreError};
 
-/// The default time for which a cached response is served. `DEFAULT_PRICE_PERCENT` is the default share of the price that a
-/// cache hit costs.
+/// The default time to live (TTL) of a cached response, in seconds. The related `DEFAULT_PRICE_PERCENT` is the default
+/// cost of a cache hit, as a percentage of the normal price.
 const DEFAULT_TTL_S: u64 = 86_400;
 const DEFAULT_PRICE_PERCENT: u8 = 0;
 
@@ -74,7 +74,8 @@ pub(super) async fn remove(State(admin): State<Admin>, PathName(scope): PathName
     Ok(Reply::ok(&CacheDeletion { scope: format::scope(scope), name, removed: true }))
 }
 
-/// Resets a cache, so that it uses entry names that none of its existing responses have.
+/// Saves a response cache's settings and empties the cache by advancing its `reset_at` time. That time is part of every
+/// cache key, so the existing entries are no longer found.
 async fn reset(admin: &Admin, settings: TenantCacheSettings, name: &str) -> Outcome<ResponseCache> {
     let settings = TenantCacheSettings { reset_at: wall_us().max(settings.reset_at + 1), ..settings };
     admin.identity.while_up(admin.identity.database().set_cache(&settings)).await.map_err(StoreError::from)?;
@@ -109,7 +110,7 @@ fn not_enabled(name: &str) -> AdminError {
     ))
 }
 
-/// Returns the API form of a cache that has no responses.
+/// Builds the API representation of a response cache from its settings, with an entry count and a size of zero.
 fn empty_cache(settings: &TenantCacheSettings, name: &str) -> ResponseCache {
     ResponseCache {
         scope: format::scope(settings.scope),

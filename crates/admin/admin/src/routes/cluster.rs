@@ -18,7 +18,8 @@ use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use std::collections::BTreeMap;
 
-/// Returns the cluster status. With `thorough=true`, every member first checks every row of its ledger.
+/// Returns the cluster status. With `thorough=true`, each node first verifies every row in its copy of the replicated
+/// state (the ledger).
 pub(super) async fn status(State(admin): State<Admin>, input: Input<ClusterStatusQuery>) -> Outcome<ClusterStatus> {
     let ClusterStatusQuery { thorough } = input.query()?;
     let newest_version = admin.telemetry.newest_version();
@@ -31,8 +32,8 @@ pub(super) async fn telemetry(State(admin): State<Admin>, _: Input) -> Outcome<T
     Ok(Reply::ok(&admin.telemetry.status()))
 }
 
-/// Returns the ledger as one backup file. With `whole`, the file also contains the other data that a cluster needs. Any
-/// node can serve this, with or without a leader.
+/// Returns a backup of the replicated cluster state (the ledger) as one file. With `whole=true`, the backup also
+/// contains the settings files and the database rows. Any node can serve this request, even if there is no leader.
 pub(super) async fn backup(State(admin): State<Admin>, input: Input<ClusterBackupQuery>) -> Outcome<NoBody> {
     let ClusterBackupQuery { whole } = input.query()?;
     let mut files = BTreeMap::new();
@@ -95,7 +96,8 @@ pub(super) async fn transfer(
     apply_change(&admin, ClusterChange::Transfer(id)).await
 }
 
-/// Drains a node, so that it releases its leased capacity and keeps no new capacity.
+/// Drains a node: the node returns the rate limit capacity that it has leased from the leader, and keeps no new
+/// capacity in reserve.
 pub(super) async fn drain(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -119,7 +121,7 @@ async fn set_drained(admin: &Admin, principal: &AdminPrincipal, id: &str, on: bo
     apply_change(admin, change).await
 }
 
-/// Fences a dead node, which immediately releases the capacity that it held.
+/// Declares a node dead (fences it), which immediately releases the rate limit capacity that was leased to that node.
 pub(super) async fn fence(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -133,7 +135,7 @@ pub(super) async fn finalize(State(admin): State<Admin>, _: Input) -> Outcome<Cl
     apply_change(&admin, ClusterChange::Finalize).await
 }
 
-/// Applies a change and responds with the resulting status.
+/// Applies a cluster change, such as adding or draining a node, and responds with the new cluster status.
 async fn apply_change(admin: &Admin, change: ClusterChange) -> Outcome<ClusterStatus> {
     Ok(Reply::ok(&admin.capacity.change_cluster(change).await?))
 }

@@ -29,7 +29,7 @@ use store::format::rfc3339;
 /// The maximum body size, which is enough for ten thousand models.
 const BODY_MAX: usize = 8 << 20;
 
-/// The key in a model's table that makes the model override the configuration files.
+/// The name of the flag in a model's settings that makes them override the same model in the configuration files.
 const OVERRIDE_KEY: &str = "over_file";
 
 pub(super) async fn export(State(admin): State<Admin>, input: Input<ExportConfigQuery>) -> Outcome<ConfigExport> {
@@ -47,7 +47,8 @@ pub(super) async fn export(State(admin): State<Admin>, input: Input<ExportConfig
     }))
 }
 
-/// Lists each `MODEL` and `MODEL@TARGET` whose API key an export omits.
+/// Returns the models (`MODEL`) and targets (`MODEL@TARGET`) whose provider API key is omitted from a configuration
+/// export.
 fn omitted_keys(added: &AddedModels) -> Vec<String> {
     let is_omitted =
         |key: Option<&Value>| key.is_some_and(|key| !is_reference(key) && key != redact::HIDDEN && key != "");
@@ -61,7 +62,8 @@ fn omitted_keys(added: &AddedModels) -> Vec<String> {
     owners
 }
 
-/// Returns whether an API key is the name of an entry in `[secrets]`, which is not itself a secret.
+/// Returns whether an `api_key` value is a reference (`secret:NAME`) to an entry in `[secrets]`. A reference is safe to
+/// show, unlike an actual key.
 fn is_reference(key: &Value) -> bool {
     key.as_str().is_some_and(|key| key.starts_with("secret:"))
 }
@@ -76,7 +78,7 @@ pub(super) async fn history(State(admin): State<Admin>, _: Input) -> Outcome<Con
     Ok(Reply::ok(&ConfigHistory { history: versions.collect() }))
 }
 
-/// Replaces all added models and aliases with those in the request.
+/// Replaces all models and aliases that were added through the API with the ones in the request.
 pub(super) async fn apply(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -113,7 +115,7 @@ pub(super) async fn apply(
     apply_edit(&admin, principal, edit, version, dry_run, ("config.apply", "all")).await
 }
 
-/// Restores an earlier version by creating a new version with the same contents.
+/// Rolls the configuration back to an earlier version, by creating a new version with that version's contents.
 pub(super) async fn rollback(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -171,7 +173,8 @@ async fn apply_edit(
     Ok(Reply::ok(&ConfigOutcome { version, dry_run, changes }))
 }
 
-/// Lists the differences entry by entry. For API keys, only the fact that they differ is reported.
+/// Returns one change for each model or alias that differs between `before` and `after`. A changed provider API key is
+/// flagged, but its value is never included.
 fn differences(before: &AddedModels, after: &AddedModels) -> Vec<ConfigChange> {
     let mut all = Vec::new();
     for name in before.models.keys().chain(after.models.keys()).collect::<BTreeSet<_>>() {
@@ -204,7 +207,8 @@ fn differences(before: &AddedModels, after: &AddedModels) -> Vec<ConfigChange> {
     all
 }
 
-/// Returns a model's table without its API keys and with its URLs redacted.
+/// Returns a model's settings as a JSON object that is safe to show: provider API keys are removed and URLs are
+/// redacted.
 fn table(model: &AddedModel) -> JsonObject {
     let without_key = |table: &mut JsonObject| table.retain(|name, value| name != "api_key" || is_reference(value));
     let mut fields = model.fields.clone();

@@ -26,7 +26,8 @@ pub(super) async fn history(admin: &Admin) -> Result<PriceHistory, StoreError> {
     Ok(PriceHistory::new(&admin.identity.prices().await?, admin.prices.configured_prices().clone()))
 }
 
-/// Returns the model that an alias currently resolves to, and the provider's name for that model.
+/// Returns the other names under which the price of `model` may be stored: the model that it resolves to if it is an
+/// alias, and the provider's name for that model.
 fn other_names(admin: &Admin, model: &str) -> PriceNames {
     let Some(found) = admin.app.pools.find(model) else { return PriceNames::unknown(model) };
     PriceNames {
@@ -36,7 +37,8 @@ fn other_names(admin: &Admin, model: &str) -> PriceNames {
     }
 }
 
-/// Returns notes about the requests since the price's start time that the price does not apply to.
+/// Returns warnings about requests that the backdated price `new` will not reprice, either because a later price
+/// applies to them or because only their totals are still stored.
 pub(super) async fn notes(admin: &Admin, history: &PriceHistory, new: &StoredPrice) -> Result<Vec<String>, StoreError> {
     let next = history.next_after(&new.model, new.valid_from).map(rfc3339);
     let next = next.map(|at| {
@@ -58,7 +60,8 @@ pub(super) async fn notes(admin: &Admin, history: &PriceHistory, new: &StoredPri
         .collect())
 }
 
-/// Returns the changes that a price would make, and the budgets that it would exhaust.
+/// Previews a backdated price without applying it. Returns how each month's recorded cost would change, and which
+/// budgets would become exhausted.
 pub(super) async fn preview(
     admin: &Admin,
     prices: PriceHistory,
@@ -155,7 +158,8 @@ pub(super) async fn close_through(admin: &Admin, month: Month) -> Result<(), Adm
     Ok(admin.identity.while_up(close_month(admin.identity.database(), month)).await.map_err(StoreError::from)?)
 }
 
-/// Starts the job with which the leader reprices recorded usage and updates the budgets in the ledger.
+/// Starts the leader-only background job that applies backdated price changes to recorded usage and to the budget
+/// counters.
 pub(super) fn start(admin: &Admin) {
     let job = Job::new("price-corrections").leader_only().needs_database();
     admin

@@ -25,11 +25,11 @@ use std::collections::HashMap;
 use store::identity::{KeyHash, StoreError};
 
 const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
-/// The lifetime of a device code, in seconds. `INTERVAL_S` is the program's polling interval.
+/// The lifetime of a device code, in seconds.
 const CODE_TTL_S: u64 = 600;
 const INTERVAL_S: u64 = 2;
-/// The alphabet of user codes, whose letters do not form words and are hard to confuse (RFC 8628, 6.1). A code has
-/// twelve letters, because any client can request codes.
+/// The letters used in the code that a user enters for a device login. They cannot form words and are hard to confuse
+/// (RFC 8628, 6.1). Codes are twelve letters long to resist guessing, because any client can request them.
 const CODE_ALPHABET: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const CODE_CHARS: usize = 12;
 

@@ -16,13 +16,13 @@ use axum::extract::State;
 use std::time::Duration;
 use store::identity::KeyRef;
 
-/// The maximum time that the other nodes can take to report their status: 13 round trips at the largest supported distance (150 ms), where a
-/// new connection needs four.
+/// How long to wait for the other nodes to report their findings. This allows 13 round trips at the highest supported
+/// latency (150 ms), of which opening a new connection takes four.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_REJECTIONS: u64 = 50;
 
-/// Returns the findings of all nodes. Every node is queried, because only a node that called a provider knows why it
-/// failed, and only a node with queued requests knows that a model is at capacity.
+/// Returns the `gateway doctor` report for the whole cluster. Every node is queried, because some problems, such as
+/// provider errors and full queues, are visible only on the node where they occur.
 pub(super) async fn findings(State(admin): State<Admin>, _: Input) -> Outcome<DoctorReport> {
     let local = local_findings(&admin.app).await;
     let leader = admin.capacity.leader();

@@ -24,15 +24,17 @@ use store::identity::{KeyRef, ReportSize, parse_id};
 use store::usage::decisions::{self, AttemptEnd, Entry, Head, ReachedLimit, ReachedLimitOwner};
 use store::usage::{RequestId, request_attempts};
 
-/// The maximum number of callers that a list shows individually.
+/// The maximum number of competing callers that an explanation lists by name. The remaining callers are combined into
+/// one row.
 const LINES_MAX: usize = 10;
 
-/// The party that requests the explanation.
+/// The user who requests an explanation of a request. The viewer's role determines which requests and names are
+/// visible.
 #[derive(Clone, Copy)]
 enum Viewer {
     Admin,
     Lead([u8; 16]),
-    /// A caller who uses their own key.
+    /// An ordinary caller without an admin or team lead role, who can see only their own requests.
     Caller(decisions::CallerIds),
 }
 
@@ -281,7 +283,8 @@ fn explain_limit(limit: &ReachedLimit, entry: &Entry, names: &BTreeMap<Scope, St
     }
 }
 
-/// Describes a model's limit to a caller, who may not see its size.
+/// Describes a model's limit only as "the model was at capacity", because ordinary callers are not allowed to see the
+/// limit's value.
 fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<String>) -> LimitExplanation {
     let (used, reserved) = quota_usage(limit, entry).unzip();
     LimitExplanation {
@@ -296,7 +299,8 @@ fn explain_hidden_limit(limit: &ReachedLimit, entry: &Entry, model: Option<Strin
     }
 }
 
-/// Returns the used and the reserved amount of the quota that rejected an attempt.
+/// Returns the `(used, reserved)` amounts of the quota that rejected an attempt, or `None` if the attempt was not
+/// rejected by a quota.
 fn quota_usage(limit: &ReachedLimit, entry: &Entry) -> Option<(u64, u64)> {
     match (entry.details.end, limit.dimension()) {
         (AttemptEnd::Rejected(details), Dimension::Quota(_)) => Some((details.used, details.reserved)),
@@ -304,7 +308,8 @@ fn quota_usage(limit: &ReachedLimit, entry: &Entry) -> Option<(u64, u64)> {
     }
 }
 
-/// Returns one row for each listed share, and a single unnamed row for all other shares.
+/// Builds the table that shows how much of a limit each caller used. Each caller in `listed` gets a named row, and the
+/// remaining callers in `all` are combined into one unnamed row.
 fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeMap<Scope, String>) -> Vec<LimitShare> {
     let add = |(requests, amount): (u64, u64), share: &Share| {
         (requests + share.requests, amount.saturating_add(share.amount))

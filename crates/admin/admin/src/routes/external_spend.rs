@@ -100,7 +100,8 @@ pub(super) async fn import_usage(
     Ok(Reply::ok(&UsageImport { days: days.len() as u64 }))
 }
 
-/// Returns the hash of a row's API key, and the row's usage under a placeholder key ID.
+/// Parses one row of usage that is imported from another gateway. Returns the hash of the row's API key, if it has one,
+/// and the usage. The usage has a placeholder key ID, which is replaced if the hash matches a known key.
 fn parse_usage(row: ExternalUsage) -> Result<(Option<KeyHash>, ImportedDay), AdminError> {
     let ExternalUsage { day, sha256, model, calls, failed, input_tokens, output_tokens, cost_nano_usd } = row;
     let sha256 = sha256.unwrap_or_default();

@@ -32,7 +32,8 @@ impl<S: Send + Sync> FromRequestParts<S> for PathName {
     }
 }
 
-/// Returns the version that a change expects. The `If-Match` header overrides the `version` field.
+/// Returns the version that the client expects the object to have, for optimistic concurrency control. The `If-Match`
+/// header takes precedence over `given`, the body's `version` field.
 pub(super) fn expected_version(given: Option<u64>, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
     let Some(header) = headers.get(IF_MATCH) else { return Ok(given) };
     let text = header.to_str().map(|text| text.trim().trim_matches('"')).unwrap_or_default();
@@ -47,13 +48,14 @@ pub(super) fn parse_day(field: &str, text: &str) -> Result<Date, AdminError> {
     day.map_err(|_| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
 
-/// Reads a complete body. For an oversized body, stops at the limit and returns an error that names the field that
-/// exceeded it.
+/// Reads a request body of up to `BODY_MAX` bytes. For a larger body, returns an error that names the JSON field in
+/// which the limit was reached.
 pub(super) async fn read(body: Body) -> Result<Bytes, AdminError> {
     read_up_to(body, BODY_MAX).await
 }
 
-/// Like [`read`], with another size limit.
+/// Reads a request body of up to `bytes_max` bytes. For a larger body, returns an error that names the JSON field in
+/// which the limit was reached.
 pub(super) async fn read_up_to(body: Body, bytes_max: usize) -> Result<Bytes, AdminError> {
     let mut body = body.into_data_stream();
     let mut read = BytesMut::new();
@@ -69,7 +71,7 @@ pub(super) async fn read_up_to(body: Body, bytes_max: usize) -> Result<Bytes, Ad
     Ok(read.freeze())
 }
 
-/// Returns the top-level field that a truncated JSON object ends in.
+/// Returns the name of the last top-level field in a truncated JSON object, which is the field that was cut off.
 fn last_field(bytes: &[u8]) -> Option<String> {
     let mut depth = 0;
     let mut is_name = false;

@@ -24,7 +24,7 @@ use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
 use store::identity::{ExternalChange, KeyRef, OwnerRef};
 
-/// The maximum body size, which is enough for a word list of the maximum length.
+/// The maximum size of a request body, in bytes. It is large enough for a guardrail with the longest allowed word list.
 const BODY_MAX: usize = 16 << 20;
 
 const ROOT_ONLY_MESSAGE: &str = "Only a root_admin can configure an external guardrail.";
@@ -185,7 +185,8 @@ async fn commit_change(
     Ok(Reply::ok(&view::list(admin, &state, |rule| name == ALL_RULES || name == rule).await))
 }
 
-/// Returns the rules from which a change starts.
+/// Returns a copy of the current guardrail rules, to which an edit is then applied. Fails if no reachable node has the
+/// cluster's guardrail settings.
 fn base_rules(now: &BaseRules) -> Result<RuleSet, AdminError> {
     let problem = "None of the reachable nodes has the cluster's guardrail settings. Start the nodes that are down. \
         If you restored a backup from an older version, copy `firewall.json` from one of the original nodes into the \
@@ -193,7 +194,8 @@ fn base_rules(now: &BaseRules) -> Result<RuleSet, AdminError> {
     now.current.clone().ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem: problem.to_owned() })
 }
 
-/// Rejects enforced rules unless the handling of content that cannot be scanned has been chosen.
+/// Returns `rules` unchanged, or an error if a rule is enforced but no policy has been chosen for content that cannot
+/// be scanned, such as images and PDFs.
 fn require_unreadable_policy(rules: RuleSet) -> Result<RuleSet, AdminError> {
     if rules.unreadable.is_none() && rules.rules.values().any(|rule| rule.strictest_mode() == Mode::Enforce) {
         let problem = "Before you enforce a guardrail, choose how to handle images, PDFs and other files that cannot \
@@ -212,7 +214,7 @@ fn parse_unreadable_policy(field: &str, text: Option<&str>) -> Result<Option<Unr
     }
 }
 
-/// Parses the scope for which a mode is set. The default is the whole cluster.
+/// Parses the scope of a guardrail setting: `cluster` (the default), `team:NAME`, `key:NAME` or `model:NAME`.
 async fn scope(admin: &Admin, text: Option<String>) -> Result<RuleScope, AdminError> {
     let Some(text) = text else { return Ok(RuleScope::Cluster) };
     match text.split_once(':') {
@@ -240,7 +242,8 @@ async fn scope(admin: &Admin, text: Option<String>) -> Result<RuleScope, AdminEr
     }
 }
 
-/// Converts a rule's scope to the corresponding ledger scope, which is used to look up its name.
+/// Returns the team or API key that a guardrail scope refers to, so that its name can be looked up. Returns `None` for
+/// cluster and model scopes.
 fn tenant(scope: &RuleScope) -> Option<Scope> {
     match *scope {
         RuleScope::Team(id) => Some(Scope { kind: ScopeKind::Team, id }),

@@ -22,9 +22,10 @@ use std::time::Duration;
 use store::format::rfc3339;
 use store::identity::ReportSize;
 
-/// The default length of the period, in hours.
+/// The number of hours that the guardrail statistics cover if the query has no `since` parameter.
 const DEFAULT_HOURS: u64 = 7 * 24;
-/// The maximum time that another node can take to return its examples. The exchange adds the measured round trip.
+/// How long to wait for another node to return its examples of guardrail matches. The measured network round-trip time
+/// is added to this timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStatsQuery>) -> Outcome<GuardrailStats> {
@@ -62,8 +63,8 @@ pub(super) async fn stats(State(admin): State<Admin>, input: Input<GuardrailStat
     Ok(Reply::ok(&GuardrailStats { since, until, rules, examples, silent_nodes }))
 }
 
-/// Returns the latest examples from all nodes for each rule, grouped by key or team if `by` is set. Also returns the
-/// nodes that did not respond.
+/// Collects the latest examples of each guardrail rule's matches from all nodes, grouped by key or team if `by` is set.
+/// Returns the examples and the IDs of the nodes that did not respond.
 async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -> (Vec<GuardrailExample>, Vec<u64>) {
     let mut all = admin.app.firewall.examples.all();
     let mut unresponsive = Vec::new();
@@ -99,7 +100,8 @@ async fn examples(admin: &Admin, hours: Range<u64>, by: Option<MatchGrouping>) -
     (examples.collect(), unresponsive)
 }
 
-/// Combines the counts of each rule's modes. `owner` is the key or team that the counts belong to.
+/// Merges match counts, which are stored per rule and mode, into one row per rule. `owner` is the name of the key or
+/// team that the counts belong to.
 fn group_by_rule(counts: Vec<RuleCount>, owner: &Patch<String>) -> Vec<GuardrailCounts> {
     let mut rules: BTreeMap<String, BTreeMap<String, GuardrailModeCount>> = BTreeMap::new();
     for RuleCount { rule, mode, requests, matches: found } in counts {

@@ -13,7 +13,8 @@ use std::collections::HashMap;
 use store::identity::{ReportSize, StoreError};
 use store::usage::{Period, ReportFilter, ReportRow, usage_charges};
 
-/// The mandatory and recommended columns, and the optional ones that the gateway can fill.
+/// The header row of a FOCUS export. It has all mandatory and recommended columns, and the optional columns for which
+/// the gateway has data.
 ///
 /// Source: FinOps Open Cost and Usage Specification 1.2, "Columns"; units as in "Unit Format".
 const CSV_HEADER: &str = "BilledCost,BillingAccountId,BillingAccountName,BillingCurrency,BillingPeriodEnd,BillingPeriodStart,ChargeCategory,\
@@ -22,7 +23,8 @@ const CSV_HEADER: &str = "BilledCost,BillingAccountId,BillingAccountName,Billing
                     ResourceId,ResourceName,ResourceType,ServiceCategory,ServiceName,ServiceSubcategory,SkuId,SkuPriceId,SubAccountId,\
                     SubAccountName,SubAccountType,Tags,InvoiceId";
 
-/// Returns the file for a period, with one row for each day, team, key, model, target and tag.
+/// Returns the usage in `period` as a CSV file in the FOCUS billing format, with one row for each combination of day,
+/// team, key, model, target and tag.
 pub(super) async fn export(admin: &Admin, only: ReportFilter, period: Period) -> Result<String, StoreError> {
     let calendar = admin.quotas.calendar.clone();
     let rows = admin.identity.report(ReportSize::Aggregation, move |database| async move {
@@ -105,7 +107,8 @@ fn as_csv(
     csv.finish()
 }
 
-/// Returns the start and the end of a day and of its month, in UTC.
+/// Returns `[day start, day end, month start, month end]` for `day` in the calendar's time zone, as RFC 3339 timestamps
+/// in UTC.
 fn bounds(day: &str, calendar: &Calendar) -> [String; 4] {
     let day: Option<Date> = day.parse().ok();
     let month = day.map(Date::first_of_month);
@@ -128,8 +131,8 @@ fn quantity((unit, amount): (Unit, u64)) -> (String, &'static str) {
     (decimal(amount.into(), places), name)
 }
 
-/// Formats `digits` × 10^-`places` exactly, in E notation. A German spreadsheet reads `12.345` as thousands but `12345E-3` correctly.
-/// Whole numbers get an exponent too, because tools that infer column types must see decimals.
+/// Formats `digits` × 10^-`places` exactly, in E notation, e.g. `12345E-3`. A spreadsheet with a German locale would
+/// misread `12.345` as 12,345. Whole numbers also get an exponent, so that tools infer a decimal type for the column.
 ///
 /// Source: FOCUS 1.2, "Numeric Format", which allows E notation.
 fn decimal(mut digits: i128, mut places: u32) -> String {

@@ -41,7 +41,8 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         parse(query_fields(&self.head.uri)?)
     }
 
-    /// Parses the query parameters and ignores unknown ones, for an endpoint that was released with that behavior.
+    /// Parses the query parameters and ignores unknown ones. Only for endpoints that already ignored unknown parameters
+    /// in an earlier release and must stay compatible.
     pub(super) fn lenient_query(&self) -> Result<Q, AdminError> {
         let schema = request_schema::<Q>();
         let mut fields = query_fields(&self.head.uri)?;
@@ -54,13 +55,15 @@ impl<Q: RequestType, B: RequestType> Input<Q, B> {
         Ok(self.body_with_bytes().await?.0)
     }
 
-    /// Reads and parses the body, and also returns its bytes, which identify an idempotent request.
+    /// Reads and parses the body. Also returns the raw bytes, which are used to recognize a retry of an idempotent
+    /// request.
     pub(super) async fn body_with_bytes(&mut self) -> Result<(B, Bytes), AdminError> {
         let bytes = fields::read(std::mem::take(&mut self.body)).await?;
         Ok((parse(body_fields(&bytes)?)?, bytes))
     }
 
-    /// Reads the body and checks only its size and syntax, so that the handler can check permissions before the fields.
+    /// Reads the body and checks only its size and JSON syntax. The handler can then check the caller's permissions
+    /// before it validates the fields.
     pub(super) async fn unvalidated_body(&mut self) -> Result<UnvalidatedBody<B>, AdminError> {
         let bytes = fields::read(std::mem::take(&mut self.body)).await?;
         Ok(UnvalidatedBody { fields: body_fields(&bytes)?, body_type: PhantomData })
@@ -99,12 +102,13 @@ impl<R: Serialize> Reply<R> {
         Self::with_status(StatusCode::OK, body)
     }
 
-    /// Responds with another status.
+    /// Creates a JSON response with the given status code.
     pub(super) fn with_status(status: StatusCode, body: &R) -> Self {
         Self::raw(json(status, body))
     }
 
-    /// Responds with a file or a stream, in one of the endpoint's media types.
+    /// Wraps an already built response, such as a file download or a stream. Its content type must be one that the
+    /// endpoint declares.
     pub(super) fn raw(response: Response) -> Self {
         Self { response, body_type: PhantomData }
     }

@@ -16,7 +16,8 @@ use store::usage::provider_day;
 const BODY_MAX: usize = 32 << 20;
 const DAYS_MAX: i32 = 800;
 
-/// The supported providers, each with the host suffix of its own endpoints and the time zone of its billing days.
+/// The providers whose invoices can be reconciled. Each entry is the provider's name, the host suffix of its API
+/// endpoints, and the time zone of its billing days.
 const VENDORS: [(&str, &str, &str); 3] = [
     ("openai", "api.openai.com", "UTC"),
     ("anthropic", "api.anthropic.com", "UTC"),
@@ -100,7 +101,8 @@ fn targets_on_host(admin: &Admin, host: &str) -> Vec<String> {
     targets.filter(|target| is_on_host(&target.base_url)).map(|target| target.name.clone()).collect()
 }
 
-/// Returns the upstream name that a target currently uses for a model.
+/// Returns the name under which the target `provider` currently requests `model` from its provider. Returns `model`
+/// unchanged if the model is no longer served.
 fn upstream_name(admin: &Admin, model: &str, provider: &str) -> String {
     let Some(found) = admin.app.pools.find(model) else { return model.to_owned() };
     let target = found.pool.targets.iter().find(|target| *target.name == *provider);

@@ -6,12 +6,15 @@ use crate::error::AdminError;
 use ledger::model::Priority;
 use store::identity::{Delegation, Key, KeyChange, KeyRef, Role, RouteGroup};
 
-/// Returns whether a change sets a key's priority or its ceiling.
+/// Returns whether a change sets an API key's priority, tier or priority ceiling (the highest priority that its
+/// requests can ask for).
 pub(super) fn sets_priority(change: &KeyChange) -> bool {
     change.priority.is_some() || change.tier.is_some() || change.ceiling.is_some()
 }
 
-/// Returns the delegation of a new key. An inherited priority comes from the team's member priority, and is not a grant.
+/// Returns the `Delegation` of a new API key, which records its creator's role and the restrictions that follow from
+/// that role. If `inherits_priority` is true, the key's priority follows the team's member priority instead of being
+/// granted explicitly.
 pub(super) fn for_new_key(admin: &Admin, principal: &AdminPrincipal, inherits_priority: bool) -> Delegation {
     let default_priority = Priority(admin.default_priority);
     let fallback_priority = inherits_priority.then_some(default_priority);
@@ -19,7 +22,8 @@ pub(super) fn for_new_key(admin: &Admin, principal: &AdminPrincipal, inherits_pr
     delegation.restricted_to(principal.role, default_priority)
 }
 
-/// Adds the key's new delegation to a change.
+/// Recomputes the key's `Delegation` (the restrictions that depend on who granted its rights) for an update by
+/// `principal`. If the delegation differs from the current one, it is added to `change`.
 pub(super) fn for_change(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -63,7 +67,8 @@ pub(super) fn for_change(
     Ok(())
 }
 
-/// Restricts a key before its new secret is returned. `team` is the team that the key must stay in.
+/// Stores a more restrictive `delegation` on a key before the key is rotated, so that the recipient of the new secret
+/// gains no extra rights. `team` is the team that the key must stay in.
 pub(super) async fn restrict(
     admin: &Admin,
     principal: &AdminPrincipal,

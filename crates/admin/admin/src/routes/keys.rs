@@ -62,7 +62,8 @@ pub(super) async fn create(
     Ok(Reply::with_status(StatusCode::CREATED, &with_secret(ApiKey { notes, ..view(&key) }, secret.expose())))
 }
 
-/// Returns the response for a repeated idempotent request, if the request has already completed.
+/// Returns the response for a retried request whose idempotency key has already been processed, or `None` if the
+/// request is new.
 ///
 /// Only the first response contained the plaintext key. A client that lost that response must rotate the key.
 pub(super) async fn replay_response(
@@ -74,7 +75,7 @@ pub(super) async fn replay_response(
     Ok(Some(Reply::ok(&KeyWithSecret { key: None, details: view(&find(admin, &id).await?) })))
 }
 
-/// Returns the key that has this name, ID or prefix.
+/// Returns the API key whose name, ID or prefix is `reference`.
 pub(super) async fn find(admin: &Admin, reference: &str) -> Result<Key, AdminError> {
     admin.identity.key(&KeyRef::parse(reference)?).await.map_err(AdminError::with_name(reference))
 }
@@ -160,7 +161,8 @@ impl Rotation {
     }
 }
 
-/// Gives a key a new secret. The caller has authorized this.
+/// Replaces an API key's secret and returns the new secret. Does not check permissions, so the request must already be
+/// authorized.
 pub(super) async fn rotate_secret(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -263,7 +265,8 @@ pub(super) async fn revoke(
     revoke_everywhere(&admin, principal, id, expires_at, &hashes).await
 }
 
-/// Revokes a key in the cluster and in the database. The caller has authorized this.
+/// Revokes an API key, first in the replicated cluster state and then in the database. Does not check permissions, so
+/// the request must already be authorized.
 pub(super) async fn revoke_everywhere(
     admin: &Admin,
     principal: AdminPrincipal,
@@ -288,8 +291,8 @@ pub(super) async fn revoke_everywhere(
     }
 }
 
-/// Returns a warning for each model that is not served, with the closest existing name. A key may refer to a model that
-/// will be added later.
+/// Returns a warning, with a spelling suggestion, for each entry of `models` that matches no served model. This is not
+/// an error, because a key may refer to a model that will be added later.
 fn model_warnings(admin: &Admin, models: Option<&[String]>) -> Vec<String> {
     models.unwrap_or_default().iter().filter_map(|model| admin.unknown_model(model)).collect()
 }

@@ -12,7 +12,8 @@ pub(crate) fn view(limits: &Limits) -> admin_api::Limits {
     admin_api::Limits::from_fn(value, soft_quotas, limits.time_zone.name().map(str::to_owned))
 }
 
-/// Validates the limits in a request. An amount in dollars overrides the same amount in nano-USD.
+/// Validates the limits in a request and converts them to a `LimitsChange`. If a budget is given both in dollars and in
+/// nano-USD, the dollar value is used.
 pub(super) fn parse(update: &LimitsUpdate) -> Result<LimitsChange, AdminError> {
     let mut change = LimitsChange::default();
     for (name, value, dollars) in update.entries() {

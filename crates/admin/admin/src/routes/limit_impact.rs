@@ -26,21 +26,23 @@ use store::format::{rfc3339, scope as format_scope};
 use store::identity::{ExternalChange, KeyRef, StoreError};
 use store::usage::decisions::{self, AttemptEnd, CallDetails, Entry, Head, ReachedLimitOwner, Repair, Slot};
 
-/// An upper bound on the time until a finished attempt is in the database. The measured distance to the database is added.
+/// The maximum delay between the end of an upstream request and its record appearing in the database. An allowance for
+/// the measured database latency is added to this value.
 const RECORD_DELAY_MAX: Duration = Duration::from_millis(1_500);
 const MINUTE_US: u64 = 60_000_000;
-/// The maximum number of quotas in one refund, which is a single log entry. `KEYS_MAX` is the maximum number of keys
-/// that are listed.
+/// The maximum number of quotas that one refund can adjust. It is capped because a refund is applied as a single Raft
+/// log entry.
 const QUOTAS_MAX: usize = 1_000;
 const KEYS_MAX: usize = 500;
 
-/// The impact of a limit in a time range.
+/// The rejections, waits and charges of the requests that were subject to one limit in a time range.
 #[derive(Default)]
 struct LimitImpact {
     keys: BTreeMap<[u8; 16], KeyTotals>,
-    /// The amount that each open quota was charged for the attempts that a refund covers.
+    /// The refundable usage, by quota owner and quota type. Each value is the owner's limits and the amount that the
+    /// selected requests were charged in the quota's current window.
     charged: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
-    /// The number of attempts that an earlier refund covered.
+    /// The number of upstream requests that are excluded because an earlier refund already covered them.
     already_refunded: u64,
 }
 
@@ -125,7 +127,8 @@ async fn apply_refund(
     Ok(())
 }
 
-/// Parses the request as the refund that it would cause. Also returns the earlier refunds that overlap its time range.
+/// Converts the limit, key and time range in `selection` to a refund record that has not been applied yet. Returns that
+/// record and the earlier refunds that overlap its time range.
 async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<Repair>), AdminError> {
     let ImpactSelection { limit, key, time } = selection;
     let time = relative_time::read_range(admin, &time, None)?;
@@ -165,7 +168,8 @@ async fn read(admin: &Admin, selection: ImpactSelection) -> Result<(Repair, Vec<
     Ok((refund, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
 }
 
-/// Returns whether the requests of a record head are subject to the limits of `subject`.
+/// Returns whether the limits of `subject` (a model pool, key, user or team) apply to the recorded requests that `head`
+/// describes.
 fn is_subject_to(subject: &str, head: &Head) -> bool {
     match subject.strip_prefix("pool:") {
         Some(label) => head.params.pool.as_deref() == Some(label),
@@ -173,7 +177,8 @@ fn is_subject_to(subject: &str, head: &Head) -> bool {
     }
 }
 
-/// Returns whether the requests of a record head hit a limit that belongs to `subject`.
+/// Returns whether the recorded requests that `head` describes were delayed or rejected by a limit of `subject` (a
+/// model pool, key, user or team).
 fn has_hit_limit(subject: &str, head: &Head) -> bool {
     head.limit.as_ref().is_some_and(|limit| match (&limit.owner, limit.scope()) {
         (ReachedLimitOwner::Pool(_), _) => subject.starts_with("pool:"),
@@ -254,7 +259,8 @@ impl LimitImpact {
         Ok(())
     }
 
-    /// Adds one minute's attempts to the open quotas that were charged for them.
+    /// Adds the charges of `calls`, which all started in the minute `at_us`, to the refundable amount of each quota
+    /// that counted them. Quotas that have reset since then are skipped.
     async fn count(
         &mut self,
         admin: &Admin,
@@ -287,7 +293,8 @@ impl LimitImpact {
     }
 }
 
-/// Returns the amount to refund to each quota, which never exceeds the quota's usage.
+/// Returns the quota owner's limits, the quota type and the amount to refund for each affected quota. An amount never
+/// exceeds the quota's current usage.
 fn refund_amounts<'a>(
     admin: &'a Admin,
     impact: &'a LimitImpact,

@@ -25,7 +25,8 @@ use store::usage::{Bound, GroupBy, Period, ReportFilter, ReportRow, date_from_da
 const NANO_PER_USD: f64 = 1e9;
 /// The maximum length of a report in days: about a year and a month.
 const DAYS_MAX: u64 = 400;
-/// The roles of `GET /keys/{key}` and of `GET /usage/summary`.
+/// The roles that can view other API keys through `GET /key/info`. They match the roles of the admin endpoint `GET
+/// /keys/{key}`.
 const KEY_READERS: [Role; 4] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor];
 const SPEND_READERS: [Role; 5] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor, Role::Finance];
 
@@ -48,8 +49,9 @@ pub(super) struct SpendLogsQuery {
     request_id: Option<String>,
 }
 
-/// Returns the key that the request names by its secret, hash or name. Without a name, returns the caller's own key if the caller has none
-/// of these roles.
+/// Looks up the API key that `named` identifies by its secret, hash or name. Only callers with one of `roles` can look
+/// up keys other than their own. If `named` is `None`, returns `None` for those callers, and the caller's own key for
+/// everyone else.
 async fn requested_key(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -143,14 +145,15 @@ async fn report(
     rows.await
 }
 
-/// Parses an optional date as a day number.
+/// Parses the optional date in the query parameter `field`, and returns it as the number of days since 1970-01-01.
 fn day(admin: &Admin, text: Option<String>, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = text else { return Ok(None) };
     let day = period::parse_bound(&text, admin.calendar()).and_then(|bound| bound.day);
     day.map(Some).ok_or_else(|| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
 
-/// Returns the spend of each day in `quotas.time_zone`, including the last day.
+/// Handles LiteLLM's `GET /spend/logs`. Returns the spend for each day from `start_date` through `end_date` inclusive,
+/// with days in the `quotas.time_zone` time zone.
 pub(super) async fn spend_logs(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

@@ -41,7 +41,7 @@ impl From<AgreementError> for AdminError {
     }
 }
 
-/// Converts JSON that the engine has built to its response type.
+/// Deserializes marketplace JSON from the `engine` crate into the typed admin API response `T`.
 fn from_engine<T: DeserializeOwned + Serialize>(json: &Value) -> Result<T, AdminError> {
     let response = T::deserialize(json).map_err(|cause| {
         tracing::error!(%cause, "the marketplace data does not match its response type");
@@ -214,7 +214,8 @@ pub(super) async fn suppliers(
     Ok(Reply::ok(&MarketplaceSupplierList { model, suppliers: from_engine(&suppliers.into())? }))
 }
 
-/// Returns the marketplace's own report, including any fields that this release does not know.
+/// Returns the spend report from the marketplace service unchanged, so that fields unknown to this release are
+/// preserved.
 pub(super) async fn spend(State(admin): State<Admin>, _: Input) -> Outcome<MarketplaceSpend> {
     let report = admin.app.marketplace.spend_summary().await.map_err(marketplace_error)?;
     Ok(Reply::raw(crate::error::json(StatusCode::OK, &report)))

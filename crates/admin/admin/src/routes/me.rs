@@ -78,13 +78,13 @@ pub(super) async fn me(State(admin): State<Admin>, principal: AdminPrincipal, in
     }))
 }
 
-/// Returns a field that is `null`, and not omitted, if it has no value.
+/// Converts an `Option` to a response field that serializes `None` as an explicit `null` instead of being omitted.
 fn or_null<T>(value: Option<T>) -> Patch<T> {
     value.map_or(Patch::Clear, Patch::Set)
 }
 
-/// Returns this month's usage of the user, or of the key if it has no user, whether or not a limit applies. Returns
-/// `None` if the database query fails.
+/// Returns this month's usage for the caller's user, or for the API key if it has no user. Usage is reported even if no
+/// limit is set. Returns `None` if the database query fails.
 async fn monthly_usage(admin: &Admin, caller: &Caller) -> Option<CallerUsage> {
     let calendar = admin.quotas.calendar.clone();
     let month = Month::from_wall_us(base::clock::wall_us(), &calendar)?;

@@ -103,9 +103,9 @@ pub struct Admin {
     /// The priority of a new key that does not specify one.
     default_priority: u8,
     app: Arc<App>,
-    /// The view of the pools, the cluster and its log.
+    /// Provides access to the model pools, the cluster membership and the Raft log.
     capacity: Arc<Capacity>,
-    /// The handle to key revocations in the ledger.
+    /// Revokes API keys in the replicated cluster state, and checks whether a key is revoked.
     keys: KeyLedger,
     quotas: QuotaLedger,
     sessions: SessionLedger,
@@ -120,19 +120,20 @@ pub struct Admin {
     price_catalogue: PriceCatalogue,
     /// Whether models can only be changed in the configuration files.
     pub(super) file_only_models: bool,
-    /// The clients whose rejections have been logged.
+    /// Tracks the client addresses whose rejected admin requests have already been logged.
     rejected_clients: RejectedClients,
     /// The identity providers that users sign in with.
     issuers: Issuers,
 }
 
 impl Admin {
-    /// Returns the calendar of `quotas.time_zone`.
+    /// Returns the calendar that defines day and month boundaries, in the configured `quotas.time_zone`.
     pub fn calendar(&self) -> &gateway_config::calendar::Calendar {
         &self.quotas.calendar
     }
 
-    /// Applies the settings that operators previously made on any node, and starts the jobs that check for problems.
+    /// Creates the admin API state. Applies the runtime settings that operators have saved on any node, and starts the
+    /// background jobs for monitoring, prices and reports.
     pub async fn start(
         key: AdminKey,
         config: &Config,
@@ -198,12 +199,14 @@ impl Admin {
         Self { issuers, ..self }
     }
 
-    /// Rejects a feature while the cluster may contain nodes of the previous release, which do not support it.
+    /// Returns an error that names `feature` if the cluster may still contain nodes of an older release that does not
+    /// support it.
     fn require_upgrade(&self, feature: &str) -> Result<(), AdminError> {
         self.capacity.leader().with_state(|state| crate::error::require_release(feature, 3, state))
     }
 
-    /// Parses the field `allowed_ips`. Nodes of earlier releases would not enforce it, so it needs a finalized upgrade.
+    /// Parses the `allowed_ips` field of a request. A non-empty list is rejected until the cluster upgrade is
+    /// finalized, because nodes of earlier releases would not enforce it.
     fn parse_allowed_ips(&self, entries: admin_api::Patch<Vec<String>>) -> Result<Option<AllowedIps>, AdminError> {
         let Some(entries) = entries.into_value_or_empty() else { return Ok(None) };
         let list = AllowedIps::parse(&entries);
@@ -226,7 +229,7 @@ impl Admin {
         Some(format!("Model \"{name}\" was not found.{}", near.unwrap_or_default()))
     }
 
-    /// Loads the models and aliases from the node's changed configuration file.
+    /// Reloads the models and aliases from `file`, the new contents of this node's configuration file.
     pub fn set_file(&self, file: Config) -> BoxFuture<'static, ()> {
         let models = self.settings.models.clone();
         Box::pin(async move { models.set_file(file).await })
@@ -263,12 +266,12 @@ pub fn route_roles() -> Vec<(String, Vec<store::identity::Role>)> {
         .collect()
 }
 
-/// The first path segments of the routes that read from the ledger.
+/// The first path segment of each admin route that reads the replicated cluster state (the ledger).
 const LEDGER_ROUTES: [&str; 9] =
     ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
 
-/// Rejects requests for ledger data on a node that has no ledger state yet, so that its empty state is not presented as
-/// real.
+/// Middleware that rejects requests to `LEDGER_ROUTES` until this node has received the replicated cluster state.
+/// Otherwise, the node would report its empty initial state as real data.
 async fn require_ledger(State(admin): State<Admin>, request: Request, next: Next) -> Response {
     let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
     let is_ledger_route = path.split('/').next().is_some_and(|first| LEDGER_ROUTES.contains(&first));

@@ -87,13 +87,14 @@ fn summary(admin: &Admin, name: &str, pool: &Pool, origin: Origin) -> ModelSumma
     }
 }
 
-/// Returns a pool's limits in effect and their sources, in the fields that `/pools` uses.
+/// Returns a pool's current limits, where each limit comes from, and who set it, in the same format as the `/pools`
+/// endpoint. Returns `None` if this node does not know the pool.
 fn capacity(admin: &Admin, pool: &str) -> Option<ModelCapacity> {
     let view = admin.capacity.local_pool(pool)?;
     Some(ModelCapacity { limits: Some(view.limits), sources: Some(view.sources), set_by: Some(view.set_by) })
 }
 
-/// Returns a redacted URL without its query, for lists.
+/// Shortens a URL for display by redacting its secrets and removing its query string.
 fn short_url(url: &str) -> String {
     redact::url(url).split('?').next().unwrap_or_default().to_owned()
 }
@@ -145,8 +146,8 @@ pub(super) async fn set(
     Ok(Reply::ok(&ModelDetails { tried: tests, ..details(&admin, &name).ok_or(AdminError::Internal)? }))
 }
 
-/// Tests a model's targets before any client request is routed to them. The change is rejected if a target fails every
-/// test.
+/// Sends test requests to a model's targets before `edit` is saved, if the edit changes their connection settings.
+/// Returns the test results, or an error if a target fails every test.
 async fn test_before_change(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -227,7 +228,8 @@ pub(super) async fn test(
     Ok(Reply::ok(&ModelTest { model: name, tried: targets }))
 }
 
-/// Writes the audit entry for a test. It precedes the requests, so that it exists even if they fail or the client disconnects.
+/// Writes the audit entry for a model test. Call this before sending the test requests, so that the entry exists even
+/// if they fail or the client disconnects.
 async fn audit_test(admin: &Admin, principal: &AdminPrincipal, name: &str, targets: &[Arc<routing::Target>]) {
     if targets.is_empty() {
         return;
@@ -289,7 +291,7 @@ pub(super) async fn remove_alias(
     Ok(Reply::ok(&AliasDeletion { alias: name, removed: true }))
 }
 
-/// Applies a change on all nodes and writes the audit entry.
+/// Applies a model or alias edit on all nodes and writes the audit entry. Returns the new configuration version.
 pub(super) async fn commit_change(
     admin: &Admin,
     principal: AdminPrincipal,
@@ -315,7 +317,7 @@ pub(super) async fn commit_change(
     Ok(version)
 }
 
-/// Returns the audit detail of a change, without its secrets.
+/// Returns the JSON that describes a model change in the audit log, with secrets redacted.
 fn audit_detail(change: &ModelChange) -> Value {
     redact::json(json!({
         "new": change.is_new, "over_file": change.overrides_file, "set": change.set,

@@ -19,14 +19,15 @@ use store::usage::{
     CLOSED_AFTER_US, GroupBy, Month, ReportFilter, ReportRow, UsageSum, last_closed_month, usage_report,
 };
 
-/// The delay before the first check after startup. The delay then doubles up to `BACKOFF_MAX`.
+/// The delay between startup and the first check whether a monthly report is due. The delay doubles after each check,
+/// up to `BACKOFF_MAX`.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 const DAY_US: u64 = 86_400_000_000;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Starts the job, if the report has a destination.
+/// Starts the background job that delivers the monthly usage report, if a folder or a webhook is configured for it.
 pub(super) fn start(admin: &Admin, config: MonthlyReport, quotas: &Quotas) {
     let hook = Webhook::from_config(&Quotas {
         alert_url: config.url.clone(),
@@ -74,7 +75,8 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Delivers the report to a destination, unless it was already delivered there. Returns a message on failure.
+    /// Runs `deliver` unless the database shows that this month's report was already delivered to `place` ("folder" or
+    /// "webhook"). Returns an error message on failure.
     async fn deliver_once(
         &self,
         place: &str,

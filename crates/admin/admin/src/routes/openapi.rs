@@ -21,7 +21,8 @@ pub(super) async fn serve() -> Response {
     json(StatusCode::OK, &*DOCUMENT)
 }
 
-/// Returns the routes that the document describes, in the order of the route table.
+/// Returns the routes that appear in the OpenAPI document, each with its request and response schemas, in route table
+/// order.
 fn documented_routes() -> Vec<(Route, Contract)> {
     let routes = super::all_routes::operator_routes().into_iter();
     routes.filter_map(|route| route.contract.map(|contract| (route, contract))).collect()

@@ -22,14 +22,15 @@ pub(super) fn user_id(principal: &AdminPrincipal) -> Result<[u8; 16], AdminError
     principal.own_key()?.caller.user.ok_or(AdminError::Unauthorized)
 }
 
-/// Returns the user's keys, without those for sign-ins and tokens.
+/// Returns the calling user's API keys, excluding the internal keys that represent SSO sessions and tokens.
 async fn personal_keys(admin: &Admin, principal: &AdminPrincipal) -> Result<Vec<Key>, AdminError> {
     let page = ListPage { user: Some(user_id(principal)?), ..ListPage::default() };
     let keys = admin.identity.list_keys(false, page).await?;
     Ok(keys.into_iter().filter(|key| !key.is_sign_in()).collect())
 }
 
-/// Returns the team in which the caller's credential creates keys.
+/// Returns the team that the caller's new personal keys belong to, which is the team of the caller's current
+/// credential. Returns `None` if the user is not a member of that team.
 async fn current_team(admin: &Admin, principal: &AdminPrincipal) -> Result<Option<Owner>, AdminError> {
     let credential = principal.own_key()?;
     effective_team(admin, credential.caller.team.filter(|_| credential.owner_is_member), None).await
@@ -88,7 +89,8 @@ pub(super) async fn create(
     Ok(Reply::with_status(StatusCode::CREATED, &keys::with_secret(keys::view(&key), secret.expose())))
 }
 
-/// Replaces the error for an unknown field, which is usually a key setting that members cannot choose.
+/// Rewrites an "unknown field" error to say that only a team lead or an admin can set the field. Such a field is
+/// usually a valid key setting that members are not allowed to choose.
 fn explain_other_field(error: AdminError) -> AdminError {
     match error {
         AdminError::Invalid { field, problem } if problem == "is not a known field" => {
@@ -98,7 +100,8 @@ fn explain_other_field(error: AdminError) -> AdminError {
     }
 }
 
-/// Gives a new key the user, team, models and networks of the credential that creates it.
+/// Copies the user, team, allowed models and IP allow-list from `credential` to the key that it is creating. Fails if
+/// the new key requests models that `credential` cannot use.
 fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminError> {
     let allowed = &credential.caller.models;
     if new.models.is_empty() {
@@ -117,7 +120,8 @@ fn inherit_restrictions(new: &mut NewKey, credential: &Key) -> Result<(), AdminE
     Ok(())
 }
 
-/// Completes the checks that must see the new key, because several requests can create keys concurrently.
+/// Finishes the creation of a personal key after it has been stored. Checks the per-member key limit again, because
+/// concurrent requests may also have created keys, and carries over the usage of the user's revoked keys.
 async fn activate(admin: &Admin, principal: &AdminPrincipal, key: &Key, team: &Owner) -> Result<(), AdminError> {
     let keys_max = team.members.max_keys;
     if personal_keys(admin, principal).await?.len() as u64 > keys_max {
@@ -131,7 +135,8 @@ async fn activate(admin: &Admin, principal: &AdminPrincipal, key: &Key, team: &O
     usage_carryover::carry_over(admin, principal, key).await
 }
 
-/// Reports a missing key like another user's key, so that the error does not reveal which keys exist.
+/// Converts a key lookup error. A missing key gets the same error as a key of another user, so that the response does
+/// not reveal which keys exist.
 fn lookup_error(error: StoreError) -> AdminError {
     match error {
         StoreError::NotFound(_) => AdminError::own_key_not_found(),

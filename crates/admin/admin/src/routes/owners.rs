@@ -24,12 +24,12 @@ use store::identity::{
     StoreError, parse_id,
 };
 
-/// Returns the user or team that a path refers to.
+/// Looks up a user or team by the name or ID from the request path.
 async fn find(admin: &Admin, kind: ScopeKind, reference: &str) -> Result<Owner, AdminError> {
     admin.identity.owner(kind, &OwnerRef::parse(reference)).await.map_err(AdminError::with_name(reference))
 }
 
-/// Returns the user or team that a path refers to, if the caller can view it.
+/// Looks up a user or team by the name or ID from the request path. Fails if the caller is not allowed to view it.
 async fn find_visible(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -53,7 +53,8 @@ async fn find_created(
     find_visible(admin, principal, kind, &id).await.map(Some)
 }
 
-/// Returns a new user or team that has the requested settings, if the caller can create it.
+/// Builds a new user or team from the settings in `change`, without storing it. Fails if the caller is not allowed to
+/// assign the requested team or role.
 fn new_owner(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -99,7 +100,8 @@ fn new_owner(
     })
 }
 
-/// Authorizes granting a role. Roles that the first releases do not support require a fully upgraded cluster.
+/// Checks that the caller is allowed to grant `role`. The `team_lead`, `auditor` and `finance` roles also require a
+/// fully upgraded cluster, because older releases do not support them.
 fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -> Result<(), AdminError> {
     principal.authorize(Action::GrantRole(role))?;
     match role {
@@ -110,7 +112,8 @@ fn authorize_role_grant(admin: &Admin, principal: &AdminPrincipal, role: Role) -
 
 /// One page of users or teams.
 struct OwnerPage {
-    /// The users or teams, each with its fullest quota if the query asks for it.
+    /// The users or teams on this page. If the query sets `used`, each is paired with its quota that is closest to
+    /// being exhausted.
     owners: Vec<(Owner, Option<QuotaStatus>)>,
     next: Option<String>,
 }
@@ -139,8 +142,8 @@ async fn list_page(
     Ok(OwnerPage { owners: page.into_iter().map(with_quota).collect(), next })
 }
 
-/// Applies a change, and returns the updated user or team with any warnings. The caller has checked
-/// [`permissions::change_owner`].
+/// Updates a user or team, and returns the updated record and any warnings. [`permissions::change_owner`] must be
+/// checked before calling this function.
 async fn apply_change(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -172,13 +175,14 @@ async fn remove_owner(
     find_visible(admin, principal, kind, &hex::encode(owner.scope.id)).await
 }
 
-/// Returns the ID of the user that a field refers to.
+/// Returns the ID of the user that `named` identifies, after checking that the caller is allowed to issue API keys for
+/// that user.
 pub(super) async fn user_id(admin: &Admin, principal: &AdminPrincipal, named: &str) -> Result<[u8; 16], AdminError> {
     let user = find_owner(admin, ScopeKind::User, named).await?;
     principal.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
 }
 
-/// Returns the ID of the team that a field refers to.
+/// Returns the ID of the team whose name or ID is `named`.
 pub(super) async fn team_id(admin: &Admin, named: &str) -> Result<[u8; 16], AdminError> {
     find_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
 }

@@ -7,7 +7,7 @@ use jiff::civil::{Date, DateTime, time};
 use jiff::{Timestamp, ToSpan};
 use store::usage::{Bound, Period};
 
-/// Parses the period for which records are requested.
+/// Parses the `from`, `to`, `through` and `month` query parameters into the time period that a report covers.
 pub(super) fn period(fields: &admin_api::Period, calendar: &Calendar) -> Result<Period, AdminError> {
     let all = Period::default();
     let from = bound(fields.from.as_deref(), "from", calendar)?;
@@ -32,7 +32,8 @@ pub(super) fn period(fields: &admin_api::Period, calendar: &Calendar) -> Result<
     Ok(Period { from: begin, to: month.or(through).map(|(_, end)| end).or(to).unwrap_or(all.to) })
 }
 
-/// Parses a day or a month as a half-open range.
+/// Parses a day (`2026-12-31`) or a month (`2026-12`), and returns its inclusive start and exclusive end. `problem` is
+/// the error message for invalid text.
 fn calendar_range(
     text: Option<&str>,
     field: &str,
@@ -52,7 +53,7 @@ fn calendar_range(
     found.map(Some).ok_or_else(|| AdminError::invalid(field, problem))
 }
 
-/// Parses one end of a period, if it is given.
+/// Parses the optional date or time in `field` as the start or end of a period.
 pub(super) fn bound(text: Option<&str>, field: &str, calendar: &Calendar) -> Result<Option<Bound>, AdminError> {
     let Some(text) = text else { return Ok(None) };
     let problem = || {
@@ -62,12 +63,14 @@ pub(super) fn bound(text: Option<&str>, field: &str, calendar: &Calendar) -> Res
     parse_bound(text.trim(), calendar).map(Some).ok_or_else(problem)
 }
 
-/// Parses a day or a time, if it is given, in microseconds of the wall clock. A day starts at midnight in the calendar's time zone.
+/// Parses the optional date or time in `field`, and returns it in Unix microseconds. A date means midnight in the
+/// calendar's time zone.
 pub(super) fn instant(text: Option<&str>, field: &str, calendar: &Calendar) -> Result<Option<u64>, AdminError> {
     Ok(bound(text, field, calendar)?.map(|bound| bound.wall_us))
 }
 
-/// Parses a day or a time for every admin route. Text without an offset is in the calendar's time zone.
+/// Parses a date or a timestamp in any of the formats that the admin API accepts. Text without a UTC offset is
+/// interpreted in the calendar's time zone.
 pub(super) fn parse_bound(text: &str, calendar: &Calendar) -> Option<Bound> {
     if let Ok(day) = Date::strptime("%Y-%m-%d", text) {
         let wall_us = calendar.wall_us(day.to_datetime(time(0, 0, 0, 0)))?;

@@ -8,7 +8,9 @@ use store::identity::{Key, Owner, OwnerChange, Role, UserTies};
 
 const ADMINS_AFFECTED: &str = "This change could lock out an admin. Only a root_admin can suspend an admin's team or change an admin's allowed IPs.";
 
-/// Authorizes any change of a user or a team, and returns the user's ties if they matter for the caller's role.
+/// Checks that the caller is allowed to modify the user or team `owner`. If a team lead modifies a user, returns the
+/// `UserTies` that were loaded for the check, so that further checks can reuse them. Otherwise returns the default
+/// value.
 pub(super) async fn change_owner(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -22,7 +24,7 @@ pub(super) async fn change_owner(
     Ok(ties)
 }
 
-/// Authorizes any change of a key.
+/// Checks that the caller is allowed to modify `key` at all, regardless of which fields change.
 pub(super) async fn change_key(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     principal.authorize(Action::ChangeKey(&key.caller))?;
     match key.caller.user.filter(|_| principal.role == Role::TeamLead && key.is_sign_in()) {
@@ -31,7 +33,8 @@ pub(super) async fn change_key(admin: &Admin, principal: &AdminPrincipal, key: &
     }
 }
 
-/// Authorizes a change of a team that also decides whether its members can use the admin routes.
+/// Requires the `root_admin` role for a team change that could lock out an admin, i.e. a change to the suspension or
+/// the allowed IPs of a team that contains an admin.
 pub(super) async fn change_team_access(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -53,7 +56,8 @@ pub(super) async fn change_team_access(
     Ok(())
 }
 
-/// Authorizes a change of a profile's IP allow-list.
+/// Checks that the caller is allowed to change a profile's IP allow-list. Only a `root_admin` can do so if the profile
+/// applies to an admin, because the change could lock that admin out.
 pub(super) async fn change_profile_access(
     admin: &Admin,
     principal: &AdminPrincipal,

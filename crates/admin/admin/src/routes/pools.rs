@@ -25,7 +25,8 @@ pub(super) async fn show(
     Ok(Reply::ok(&found.ok_or_else(|| AdminError::not_found("model limits", &pool))?))
 }
 
-/// Returns the cluster's current pools. With `stale=true`, returns this node's copy without contacting other nodes.
+/// Returns the cluster's current limits for every model. With `stale=true`, returns this node's possibly outdated copy
+/// without contacting other nodes.
 async fn pools(admin: &Admin, ModelLimitsQuery { stale }: ModelLimitsQuery) -> Result<Vec<ModelLimits>, AdminError> {
     if stale { Ok(admin.capacity.list_local_pools().await) } else { admin.capacity.list_pools().await }
 }

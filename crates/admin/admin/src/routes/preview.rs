@@ -98,7 +98,8 @@ pub(super) async fn preview(
     }))
 }
 
-/// Returns notes about unreliable results, ignored fields and approximate results.
+/// Returns the warnings to show with a preview: which keys have unreliable or approximate results, and which changed
+/// fields could not be simulated.
 fn uncertainty_notes(keys: &[(String, &ReplayComparison)], ignored_fields: &[String]) -> Vec<String> {
     let mut notes = mismatch_notes(keys);
     if !ignored_fields.is_empty() {
@@ -130,7 +131,8 @@ pub(super) async fn key_names(admin: &Admin, ids: impl Iterator<Item = [u8; 16]>
     scopes.iter().map(|scope| names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id))).collect()
 }
 
-/// Returns whether a scenario may change the limits that apply to a stream's own requests.
+/// Returns whether `scenario` may change a limit that applies directly to `stream`, which is one caller's requests to
+/// one model.
 fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
     let is_of_pool =
         |label: &str| label.strip_prefix(&*stream.pool).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
@@ -140,7 +142,8 @@ fn affects_stream(scenario: &Scenario, stream: &Stream) -> bool {
         || stream.caller.scopes().any(|scope| scenario.tenants.contains_key(&scope))
 }
 
-/// Returns a note that lists the keys for which the replay under the current limits does not match what happened.
+/// Returns a warning that names the keys whose baseline replay (under the current limits) does not match their recorded
+/// outcomes. The list is empty if all keys match.
 pub(super) fn mismatch_notes(keys: &[(String, &ReplayComparison)]) -> Vec<String> {
     let unconfirmed: Vec<String> =
         keys.iter().filter(|(_, key)| !key.is_confirmed()).map(|(name, _)| name.clone()).collect();

@@ -6,7 +6,8 @@ use admin_api::spend::prices::{self as api, ImagePriceInput, ModelPrice, PriceIn
 use gateway_config::prices::{ImagePrice, OPTIONAL_PRICES, Price, Rate, ServiceClass};
 use store::format::rfc3339;
 
-/// Validates the price in a request. A price whose amounts are all 0 is free.
+/// Validates the price in a request and converts it to its stored form. A price whose amounts are all 0 is marked as
+/// free.
 pub(super) fn parse(input: PriceInput) -> Result<Price, AdminError> {
     let PriceInput {
         input_nano_usd_per_1k,
@@ -73,7 +74,8 @@ fn parse_rate(rate: PriceRate) -> Result<Rate, AdminError> {
     })
 }
 
-/// Returns the API form of a stored price that takes effect at `from`, or else of a configured price.
+/// Converts a model's price to its admin API representation. `from` is the time at which a price from the database
+/// takes effect, or `None` for a price from the configuration.
 pub(super) fn view(model: &str, price: &Price, from: Option<u64>) -> ModelPrice {
     let PriceInput { cache_write_nano_usd_per_1k, cache_write_1h_nano_usd_per_1k, optional, free, rates, .. } =
         price_input(price);
@@ -99,7 +101,7 @@ pub(super) fn view(model: &str, price: &Price, from: Option<u64>) -> ModelPrice 
     }
 }
 
-/// Returns the request fields that set a price.
+/// Converts a stored price to the admin API request fields that would set the same price.
 pub fn price_input(price: &Price) -> PriceInput {
     let optional = |name: &str| OPTIONAL_PRICES.iter().find(|field| field.name == name)?.get(price);
     let image = |ImagePrice { size, quality, nano_usd }| ImagePriceInput { size, quality, nano_usd: Some(nano_usd) };

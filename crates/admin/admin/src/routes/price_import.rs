@@ -44,7 +44,7 @@ pub(super) async fn import(
     Ok(Reply::ok(&PriceImport { changes, dry_run }))
 }
 
-/// The options for handling prices that differ.
+/// The options of a price import, which control when a catalog price replaces a model's current price.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ImportOptions {
     /// Whether manually set prices are also replaced.
@@ -55,7 +55,8 @@ pub(super) struct ImportOptions {
     pub(super) change_percent_max: Option<u64>,
 }
 
-/// Sets the prices that differ, and returns the outcome for each price.
+/// Imports the prices in `catalog` that are new or changed, subject to `options`. Returns the outcome for every model
+/// in the catalog, including the unchanged ones.
 pub(super) async fn put(
     admin: &Admin,
     mut catalog: BTreeMap<String, Price>,
@@ -96,8 +97,8 @@ pub(super) async fn put(
     Ok(changes)
 }
 
-/// Returns whether a price rises or falls by more than `percent` percent. Catalogs are occasionally wrong by a factor
-/// of ten.
+/// Returns whether the input or output price rises or falls by more than `percent` percent. This guards against catalog
+/// errors, which are occasionally a factor of ten.
 fn differs_by_over(before: &Price, after: &Price, percent: u64) -> bool {
     [(1_000, 0), (0, 1_000)].into_iter().any(|(input, output)| {
         let cost = |price: &Price| u128::from(price.spend(input, output).cost_nano_usd);

@@ -27,12 +27,13 @@ const BYTES_MAX: usize = 64 << 20;
 /// The timeout for downloading the catalog.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The delay before the first update, and before the first retry of a failed update.
+/// The delay between startup and the first automatic price update.
 const INITIAL_DELAY: Duration = Duration::from_secs(30);
 const INITIAL_BACKOFF: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// Starts the job with which the leader updates prices from the catalog, if one is configured.
+/// Starts the leader-only background job that periodically updates prices from the price catalog, if a catalog URL is
+/// configured.
 pub(super) fn start(admin: &Admin) {
     if admin.price_catalogue.url.is_empty() {
         return;

@@ -69,7 +69,8 @@ pub(super) async fn set(
     Ok(Reply::ok(&SetPriceResult { price, preview: None, correction, notes }))
 }
 
-/// Returns a warning if a price matches nothing that is served, by either model name or upstream name.
+/// Returns a warning if `model`, the name that a price is set for, matches no served model, upstream model name or
+/// target.
 fn unserved_warning(admin: &Admin, model: &str) -> Option<String> {
     let served = admin.prices.served_models();
     let is_upstream = served.iter().any(|served| served.has_upstream_name(model) || served.has_target(model));

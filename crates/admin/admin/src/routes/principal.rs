@@ -14,20 +14,22 @@ pub(super) struct AdminPrincipal {
     /// The caller's role, which is `GatewayUser` if the credential has no access to the admin routes.
     pub(super) role: Role,
     pub(super) actor: Actor,
-    /// The caller's credential. The configured admin key has none.
+    /// The API key or token that the caller authenticated with. `None` if the caller used the admin key from the
+    /// configuration.
     pub(super) caller: Option<Arc<Caller>>,
-    /// The stored key of that credential, on routes where users manage their own keys.
+    /// The full database record of the caller's API key. It is loaded only on the routes where users manage their own
+    /// keys.
     pub(super) key: Option<Arc<Key>>,
 }
 
 /// An action that needs authorization.
 #[derive(Clone, Copy)]
 pub(super) enum Action<'a> {
-    /// Call a route with this rule.
+    /// Call a route that is protected by the given access rule.
     Call(&'a Access),
-    /// Do something that only a root admin can do. The message explains the rejection.
+    /// Perform an action that is reserved for a `root_admin`. The string is the error message for all other callers.
     RootOnly(&'a str),
-    /// Read or use an object of this team, or of no team.
+    /// Read or use an object that belongs to the team with the given ID, or to no team if the ID is `None`.
     View(Option<[u8; 16]>),
     /// Create a key for a user.
     IssueKeyFor(&'a Owner),
@@ -39,27 +41,30 @@ pub(super) enum Action<'a> {
     RemoveUser(&'a Owner),
     /// Give a user this role.
     GrantRole(Role),
-    /// Give a key this scope. The role is the role of the key's user.
+    /// Grant an API key the scope for the given route group. The `Role` is the role of the key's user, if the key has a
+    /// user.
     GrantScope(RouteGroup, Option<Role>),
     /// Change or revoke a key.
     ChangeKey(&'a Caller),
-    /// Change or revoke the key that holds a user's sign-ins or tokens.
+    /// Change or revoke the internal key that represents a user's SSO sessions or tokens.
     ChangeSignInKey(&'a UserTies),
-    /// Revoke a key, in addition to [`Action::ChangeKey`].
+    /// Revoke an API key. The caller must also be authorized for [`Action::ChangeKey`].
     RevokeKey(&'a Key),
-    /// Receive a key's secret, or give the key to another user. The priority applies in teams without a member priority.
+    /// Rotate an API key, which reveals its new secret to the caller, or assign the key to another user. The `Priority`
+    /// is the gateway's default, which caps the key's priority if its team sets no member priority.
     ReissueKey(&'a Key, Priority),
-    /// Keep a limit in effect against an admin's schedule.
+    /// Set a limit with `keep`, so that it stays in effect even when an admin's schedule would change it.
     OverrideSchedule,
     /// Revoke one of the caller's own keys.
     RevokeOwnKey(&'a Key),
-    /// Rotate one of the caller's own keys. The priority applies in teams without a member priority.
+    /// Rotate one of the caller's own API keys. The `Priority` is the gateway's default, which caps the key's priority
+    /// if its team sets no member priority.
     RotateOwnKey(&'a Key, Priority),
-    /// Choose the team that pays for the caller's user.
+    /// Choose which of the user's teams is billed for the user's requests.
     ChooseTeam,
 }
 
-/// Allows an action if the condition holds, and rejects it with this message otherwise.
+/// Returns `Ok` if `is_allowed` is true, or else a `Forbidden` error with `message`.
 fn require(is_allowed: bool, message: &str) -> Result<(), AdminError> {
     if is_allowed { Ok(()) } else { Err(AdminError::Forbidden(message.to_owned())) }
 }
@@ -210,7 +215,8 @@ impl AdminPrincipal {
         is_own.then_some(()).ok_or_else(AdminError::own_key_not_found)
     }
 
-    /// Returns the stored key of the caller's credential.
+    /// Returns the database record of the API key that the caller authenticated with. Fails outside the routes where
+    /// users manage their own keys, because the record is not loaded there.
     pub(super) fn own_key(&self) -> Result<&Key, AdminError> {
         self.key.as_deref().ok_or(AdminError::Unauthorized)
     }
@@ -229,17 +235,19 @@ impl AdminPrincipal {
         })
     }
 
-    /// Authorizes [`Action::RootOnly`].
+    /// Returns a `Forbidden` error with `message` unless the caller is a `root_admin`.
     pub(super) fn require_root(&self, message: &str) -> Result<(), AdminError> {
         self.authorize(Action::RootOnly(message))
     }
 
-    /// Authorizes [`Action::View`].
+    /// Checks that the caller is allowed to view objects that belong to `team`. Team leads can view only their own
+    /// team.
     pub(super) fn require_view(&self, team: Option<[u8; 16]>) -> Result<(), AdminError> {
         self.authorize(Action::View(team))
     }
 
-    /// Authorizes [`Action::View`] for a user or a team.
+    /// Checks that the caller is allowed to view the user or team `owner`. Team leads can view only their own team and
+    /// its users.
     pub(super) fn require_view_owner(&self, owner: &Owner) -> Result<(), AdminError> {
         self.require_view(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
     }
@@ -264,19 +272,22 @@ impl AdminPrincipal {
     }
 }
 
-/// Returns whether a credential is the user's sign-in, or is the key that it manages.
+/// Returns whether `credential` is an interactive SSO session, which acts with its user's full rights, or is the same
+/// API key as `key`.
 pub(super) fn is_owner_or_same(credential: &Key, key: &Key) -> bool {
     credential.is_interactive_sign_in() || credential.caller.key_id == key.caller.key_id
 }
 
-/// Returns whether a credential could have created a key with these rights.
+/// Returns whether `key` has no more rights than a key that `credential` could create, in terms of allowed IPs, models
+/// and the team's bounds.
 fn is_within_rights(key: &Key, credential: &Key, default_priority: Priority) -> bool {
     let has_same_networks = credential.allowed_ips.is_empty() || credential.allowed_ips == key.allowed_ips;
     let models: Vec<&str> = key.caller.models.iter().collect();
     has_same_networks && covers_models(&credential.caller.models, &models) && !key.exceeds_team(default_priority)
 }
 
-/// Returns whether a credential's own model list allows all of these patterns. An empty list stands for all of the team's models.
+/// Returns whether the model list `allowed` permits every model or pattern in `models`. In both arguments, an empty
+/// list means all of the team's models.
 pub(super) fn covers_models(allowed: &ModelPatterns, models: &[impl AsRef<str>]) -> bool {
     allowed.is_empty() || !models.is_empty() && models.iter().all(|model| allowed.allows(model.as_ref()))
 }

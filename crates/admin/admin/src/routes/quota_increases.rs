@@ -17,7 +17,8 @@ use ledger::model::QuotaKind;
 use store::format::{rfc3339, scope};
 use store::identity::{Limits, parse_quota, quota_name};
 
-/// The maximum duration of an increase: one year. A longer increase would not be an exception.
+/// The maximum duration of a temporary quota increase, in microseconds (one year). Anything longer should be a
+/// permanent change of the quota.
 const DURATION_US_MAX: u64 = 366 * 86_400_000_000;
 
 pub(super) async fn grant(
@@ -75,7 +76,7 @@ pub(super) async fn list(State(admin): State<Admin>, _: Input) -> Outcome<QuotaI
     Ok(Reply::ok(&QuotaIncreaseList { extras: extras.collect() }))
 }
 
-/// Returns the tenant's budget, or an error unless the tenant has exactly one.
+/// Returns the type of the only budget that is set in `limits`, or an error if there is no budget or more than one.
 fn sole_budget(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
     let all: Vec<QuotaKind> =
         QuotaKind::ALL.into_iter().filter(|kind| kind.is_budget() && limits.quota(*kind) > 0).collect();

@@ -24,7 +24,7 @@ use store::identity::{
     parse_id, parse_quota, quota_name,
 };
 
-/// The number of scopes per page.
+/// The number of keys, users and teams on each page of the quota list.
 const PAGE_SIZE: usize = 500;
 
 /// A key, a user or a team with its limits.
@@ -38,8 +38,8 @@ pub(super) struct Tenant {
     pub(super) team: Option<[u8; 16]>,
 }
 
-/// Lists every scope with quota usage in the ledger. With `near`, lists only the scopes that have used at least that
-/// percentage of a quota.
+/// Lists the keys, users and teams that have quota usage. If the `near` parameter is set, lists only those that have
+/// used at least that percentage of a quota.
 pub(super) async fn list(State(admin): State<Admin>, input: Input<ListQuotasQuery>) -> Outcome<QuotaList> {
     let ListQuotasQuery { after, near } = input.query()?;
     let after = after.map(|after| {
@@ -221,8 +221,8 @@ pub(super) async fn adjust_once(
     Ok(true)
 }
 
-/// Looks up the tenant that a scope refers to. If `changer` is given, also checks that this caller can change the
-/// tenant.
+/// Looks up the tenant that `scope` names (`key:NAME`, `user:NAME` or `team:NAME`). If `changer` is given, also checks
+/// that this principal is allowed to modify the tenant.
 pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&AdminPrincipal>) -> Result<Tenant, AdminError> {
     let unknown = || {
         AdminError::invalid(
@@ -300,8 +300,8 @@ pub(super) fn fullest_quota(admin: &Admin, owner: &TenantLimits, groups: &[Model
     own_quotas.iter().map(quota_status).chain(model_quota_statuses(admin, owner, groups)).max_by_key(utilization)
 }
 
-/// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from
-/// `tenant`, because a change may not have reached the ledger yet.
+/// Returns the usage of each quota in `tenant`, or zero usage for a quota that the replicated counters do not track
+/// yet. The limits are taken from `tenant`, because the replicated state may not reflect a recent change.
 fn quota_usage(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
     let known = admin.quotas.usage(tenant.scope);
     let uses = tenant.quotas.iter().map(|(kind, limit)| {

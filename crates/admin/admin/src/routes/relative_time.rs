@@ -18,7 +18,7 @@ pub(super) fn zone(admin: &Admin) -> TimeZone {
     TimeZone::get(&admin.app.pools.served_config().served.quotas.time_zone).unwrap_or(TimeZone::UTC)
 }
 
-/// Reads an optional point in time.
+/// Parses the optional time in `field`, such as `14:10` or `2h ago`, and returns it in Unix microseconds.
 pub(super) fn read_instant(admin: &Admin, text: Option<&str>, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = text else { return Ok(None) };
     let invalid_time = || {
@@ -30,7 +30,8 @@ pub(super) fn read_instant(admin: &Admin, text: Option<&str>, field: &str) -> Re
     read(text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(invalid_time)
 }
 
-/// Reads an optional future time. A weekday or a time of day means its first occurrence after `after_us`.
+/// Parses the optional future time in `field`, and returns it in Unix microseconds. A weekday or a time of day means
+/// its first occurrence after `after_us`.
 pub(super) fn read_future(
     admin: &Admin,
     text: Option<&str>,

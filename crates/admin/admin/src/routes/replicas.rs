@@ -32,7 +32,8 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(model): PathName, 
     Ok(Reply::ok(&view(&admin, &label(&admin, &model)?).await))
 }
 
-/// Gives a team a share of a model, or a booking if times are given. A percentage of 0 cancels the share or booking.
+/// Reserves a percentage of a model's capacity for a team, either permanently (a share) or until a given time (a
+/// booking). A percentage of 0 cancels the reservation.
 pub(super) async fn guarantee(
     State(admin): State<Admin>,
     PathName(model): PathName,
@@ -77,7 +78,8 @@ pub(super) async fn guarantee(
     }
 }
 
-/// Returns the pool label of a model that has replicas.
+/// Returns the name of the pool that serves `model`. Fails if the model does not exist or is not configured with
+/// replicas.
 fn label(admin: &Admin, model: &str) -> Result<Arc<str>, AdminError> {
     let found = admin.app.pools.find(model).ok_or_else(|| AdminError::not_found("model", model))?;
     let none = || {
@@ -89,7 +91,8 @@ fn label(admin: &Admin, model: &str) -> Result<Arc<str>, AdminError> {
     found.pool.replicas.as_ref().map(|_| found.pool.label.clone()).ok_or_else(none)
 }
 
-/// Looks up a team by name or ID. A deleted team is found by the ID in its guarantee.
+/// Looks up a team by name or ID. The capacity reservations of `pool` are searched first, so that a deleted team that
+/// still has a reservation can be found by its ID.
 async fn team(admin: &Admin, pool: &str, name: &str) -> Result<Scope, AdminError> {
     let scope = format!("team:{}", name.strip_prefix("team:").unwrap_or(name));
     let (set, _) = read(admin, pool, |set| set.guarantees.clone());
@@ -99,7 +102,8 @@ async fn team(admin: &Admin, pool: &str, name: &str) -> Result<Scope, AdminError
     }
 }
 
-/// Reads a pool's replicas. Also returns the ledger's current quarter hour.
+/// Calls `read` on the replica set of `pool`, if it has one. Returns the result and the cluster's current time, as a
+/// number of quarter hours since the Unix epoch.
 fn read<T>(admin: &Admin, pool: &str, read: impl FnOnce(&ReplicaSet) -> T) -> (Option<T>, u64) {
     admin.capacity.leader().with_state(|state| (state.replica_set(pool).map(read), state.windows().quarter))
 }
@@ -155,7 +159,8 @@ async fn view(admin: &Admin, pool: &str) -> ModelReplicas {
     model
 }
 
-/// Returns the API form of a pool's replicas. It has no guarantees yet, because the teams' names are in the database.
+/// Converts a pool's replica set to its admin API representation. `guarantees` is left empty for the caller to fill in,
+/// because it needs team names from the database.
 fn replica_set_view(pool: &str, set: &ReplicaSet) -> ModelReplicas {
     let replicas = set.rows.iter().map(|(id, row)| Replica {
         id: id.0.into(),

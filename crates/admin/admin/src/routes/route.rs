@@ -21,7 +21,8 @@ pub(super) struct Contract {
     pub(super) operation: Operation,
     pub(super) query: fn() -> Arc<Value>,
     pub(super) body: fn() -> Arc<Value>,
-    /// Whether the endpoint takes a body. The router needs this at startup, when generating schemas would delay the node.
+    /// Whether the endpoint takes a request body. This is stored separately from the schema, because the router needs
+    /// it at startup and generating all schemas would slow startup down.
     pub(super) has_body: bool,
     pub(super) body_name: fn() -> Cow<'static, str>,
     pub(super) response: fn(&mut SchemaGenerator) -> Schema,
@@ -34,11 +35,11 @@ pub(super) enum Access {
     Public,
     /// Any valid key or token. The handler returns only what the caller can see.
     AnyKey,
-    /// A sign-in, or a user's key with the scope `own`.
+    /// An SSO session, or a user's API key with the `own` scope, which lets users manage their own keys.
     OwnScope,
-    /// An interactive sign-in.
+    /// An interactive SSO session. API keys are not accepted.
     SignIn,
-    /// A credential with the scope `admin` and one of these roles.
+    /// An API key or token with the `admin` scope, whose user has one of the listed roles.
     Roles(Vec<Role>),
 }
 
@@ -48,11 +49,13 @@ pub(super) struct Route {
     pub(super) path: &'static str,
     pub(super) summary: &'static str,
     pub(super) role: Role,
-    /// The rule of a route outside the admin API, whose path is absolute.
+    /// The access rule of a route outside the admin API. If set, it replaces the role check, and `path` is absolute
+    /// instead of relative to the admin prefix.
     user_access: Option<Access>,
-    /// The roles that can use the route in addition to admins with `role`.
+    /// The non-admin roles, such as team lead or finance, that can also use the route.
     extra_roles: &'static [Role],
-    /// The endpoint's types. Routes that implement an outside protocol, such as OAuth, have none.
+    /// The endpoint's description and its request and response schemas. `None` for routes that implement an external
+    /// protocol, such as OAuth.
     pub(super) contract: Option<Contract>,
     pub(super) audit: AuditRule,
     /// Whether the body contains a secret and must be omitted from the audit log.
@@ -63,11 +66,12 @@ pub(super) struct Route {
 /// The way in which a route's changes are audited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AuditRule {
-    /// The change writes its own audit entry in its transaction.
+    /// The handler writes the audit entry itself, usually in the same transaction as the change.
     InHandler,
     /// The route is not audited, because it changes nothing.
     Never,
-    /// An audit entry is written after the change, under this action name or else under the route's method and path.
+    /// Middleware writes an audit entry after the handler succeeds. The value is the entry's action name, which
+    /// defaults to the route's method and path.
     AfterChange(Option<&'static str>),
 }
 
@@ -142,8 +146,8 @@ impl Route {
         if self.user_access.is_some() { self.path.to_owned() } else { format!("{ADMIN_PREFIX}{}", self.path) }
     }
 
-    /// Replaces the role check with another access rule, for an endpoint outside the admin prefix. Its handler audits its
-    /// own changes.
+    /// Makes this a route outside the admin prefix that is guarded by `access` instead of a role check. The handler
+    /// must write its own audit entries.
     pub(super) fn for_users(self, access: Access) -> Self {
         Self { user_access: Some(access), ..self.self_audited() }
     }
@@ -163,7 +167,8 @@ impl Route {
         Self { extra_roles: &[Role::TeamLead], ..self }
     }
 
-    /// Allows the finance role to use the route, which is about spend and not about managing users or keys.
+    /// Allows the finance role to use the route. Intended for routes about spend, not for routes that manage users or
+    /// keys.
     pub(super) fn for_finance(self) -> Self {
         Self { extra_roles: &[Role::Finance], ..self }
     }
@@ -205,7 +210,8 @@ impl Route {
         Self { is_secret: true, ..self }
     }
 
-    /// Returns the audit description for the route, or `None` if the router does not audit it.
+    /// Returns the settings for this route's audit middleware, or `None` if the route needs none because it is
+    /// read-only or writes its own audit entries.
     pub(super) fn audit_action(&self, admin: &Admin) -> Option<AuditAction> {
         let AuditRule::AfterChange(action) = self.audit else { return None };
         let action = action.map_or_else(|| format!("{} {}", self.method, self.path), str::to_owned);

@@ -105,7 +105,8 @@ pub(super) async fn sign_out(State(admin): State<Admin>, input: Input) -> Outcom
     reply(device_logins)
 }
 
-/// Revokes the sign-in that has this secret, and its device logins. Returns false if no sign-in has it.
+/// Revokes the SSO session whose secret has the given hash, and the device logins that it approved. Returns `false` if
+/// there is no such session.
 async fn revoke_sign_in(admin: &Admin, hash: KeyHash) -> Result<bool, AdminError> {
     let Some(SignInSecret { user, actor, expires_at }) = admin.identity.sign_in_secret(&hash).await? else {
         return Ok(false);

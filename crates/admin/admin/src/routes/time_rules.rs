@@ -43,7 +43,8 @@ pub(super) async fn remove(
     Ok(Reply::ok(&view))
 }
 
-/// Rejects `keep` from a caller who cannot override schedules.
+/// Returns an error if the request sets `keep`, which protects limits from being changed by schedules, but the caller
+/// is not allowed to override schedules.
 pub(super) fn check_keep(principal: &AdminPrincipal, keep: bool) -> Result<(), AdminError> {
     if keep { principal.authorize(Action::OverrideSchedule) } else { Ok(()) }
 }

@@ -11,25 +11,30 @@ use store::db::sql::sql;
 use store::format::{rfc3339, shell_quote};
 use store::identity::{Caller, ModelPatterns};
 
-/// The number of models or keys that a message lists.
+/// The maximum number of model or key names that a warning lists.
 const LISTED_MAX: usize = 10;
 
-/// The models without a price, each with the names that lead to it: its own, its aliases, and the models that fall back to it.
+/// Maps each model without a price to the names through which a request can reach it: its own name, its aliases, and
+/// the models that fall back to it.
 #[derive(Clone, PartialEq, Eq)]
 struct UnpricedModels(BTreeMap<String, BTreeSet<String>>);
 
-/// The first keys with a budget that can reach a model without a price, and those models.
+/// The API keys that have a budget but can use models without a price (truncated to the first few), and the names of
+/// those models.
 type Exposure = (Vec<Arc<Caller>>, Vec<String>);
 
-/// The result of the last search through all keys. The console asks for the findings every few seconds.
+/// Caches the last search for API keys that have a budget but can use models without a price. The search scans all
+/// keys, and the console requests its result every few seconds.
 #[derive(Clone, Default)]
 pub(super) struct LastSearch(Arc<Mutex<Option<(SearchInput, Exposure)>>>);
 
-/// The models, the number of the database's last change, and the minute. A search is repeated when one of them changes.
+/// The cache key for `LastSearch`: the models without a price, the database's latest change number, and the current
+/// minute. The search runs again when any of the three changes.
 type SearchInput = (UnpricedModels, Option<u64>, u64);
 
 impl UnpricedModels {
-    /// Collects the models without a price. `behind_patterns` contains the names of additional such models.
+    /// Collects the served models that have no price. `behind_patterns` adds unpriced model names that clients have
+    /// requested through a wildcard pattern.
     fn new(admin: &Admin, behind_patterns: Vec<String>) -> Self {
         let all = admin.prices.unpriced_models().into_iter().chain(behind_patterns);
         let mut models: BTreeMap<_, _> = all.map(|model| (model.clone(), BTreeSet::from([model]))).collect();
@@ -87,13 +92,14 @@ pub(super) fn note_for_key(admin: &Admin, key: &Caller) -> Option<String> {
     warning(&unpriced.reachable(&key.models).map(str::to_owned).collect::<Vec<_>>())
 }
 
-/// Returns the same warning for the keys of `owner`.
+/// Returns a warning if any API key of `owner` (a key, user or team) has a budget and can use a model without a price,
+/// because the budget does not limit such requests.
 pub(super) async fn note_for_owner(admin: &Admin, owner: Scope) -> Option<String> {
     warning(&find_exposure(admin, &UnpricedModels::new(admin, Vec::new()), Some(owner)).await.1)
 }
 
-/// Returns the names that were served yesterday or today through a pattern, and have no price. Only a request reveals such a name, for
-/// example the name of a model that is newer than the list prices.
+/// Returns the model names without a price that were served through a wildcard pattern yesterday or today. They are
+/// read from recorded usage, because such names, e.g. of a newly released model, do not appear in the configuration.
 async fn unpriced_pattern_matches(admin: &Admin) -> Vec<String> {
     if !admin.prices.served_models().iter().any(|served| served.model.contains('*')) {
         return Vec::new();
@@ -131,7 +137,7 @@ async fn find_exposure(admin: &Admin, unpriced: &UnpricedModels, owner: Option<S
     (keys, models.into_iter().collect())
 }
 
-/// Returns the findings of `gateway doctor` about prices. They are omitted while the database is unavailable.
+/// Returns `gateway doctor` warnings about models that have no price. Returns none while the database is unavailable.
 pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     let finding = |kind: &str, summary: String, impact: String, next: String| Finding {
         kind: kind.to_owned(),

@@ -237,7 +237,7 @@ async fn page(identity: &Identity, size: ReportSize, query: &UsageQuery) -> Resu
     identity.report(size, move |database| async move { Ok(usage_page(&database, &query).await?) }).await
 }
 
-/// Advances the query past these records, and returns whether they are the last page.
+/// Moves the cursor of `query` past `rows`, and returns whether `rows` is the last page.
 fn advance_cursor(query: &mut UsageQuery, rows: &[UsageRow]) -> bool {
     query.after = rows.last().map(Into::into).or(query.after.take());
     rows.len() < query.limit as usize

@@ -11,12 +11,14 @@ fn has_id(by: GroupBy) -> bool {
     matches!(by, GroupBy::Key | GroupBy::User | GroupBy::Team)
 }
 
-/// Returns the display value for a group: its name if it has one.
+/// Returns the text to show for a report group: the name of the key, user or team if it is known, or else the raw
+/// `value`.
 fn group_label(by: GroupBy, value: &str, name: Option<&String>) -> String {
     if has_id(by) { name.cloned().unwrap_or_else(|| value.to_owned()) } else { value.to_owned() }
 }
 
-/// Converts report rows to their API form, with one field for each dimension and an ID field next to each name.
+/// Converts report rows to their admin API representation. Each dimension in `by` gets its own field, and keys, users
+/// and teams get both a name and an ID.
 pub(super) fn as_json(by: &[GroupBy], rows: &[ReportRow]) -> Vec<UsageGroup> {
     rows.iter().map(|row| group(by, row)).collect()
 }
@@ -44,7 +46,7 @@ fn group(by: &[GroupBy], row: &ReportRow) -> UsageGroup {
     }
 }
 
-/// Returns the API form of a group in a summary with one grouping.
+/// Converts one row of a usage summary that is grouped by a single dimension to its admin API representation.
 pub(super) fn single_group(sum: UsageSum) -> UsageGroup {
     UsageGroup {
         totals: totals(&sum),
@@ -121,7 +123,7 @@ pub(super) async fn as_workbook(by: &[GroupBy], rows: &[ReportRow]) -> Result<Ve
 pub(super) const COLUMNS: &str = "calls,ok,cut,lost,prompt_tokens,completion_tokens,charged_tokens,cost_nano_usd,incomplete,\
                                   provider_errors,interrupted,rejected,unreachable";
 
-/// Returns the cells under [`COLUMNS`].
+/// Returns the CSV cells for the totals in `sum`, in the order of [`COLUMNS`].
 pub(super) fn sum_cells(sum: &UsageSum) -> [Cell<'_>; 13] {
     [
         Cell::Scalar(&sum.calls),

@@ -78,7 +78,8 @@ pub(super) async fn summarize(
     Ok(Reply::ok(&UsageSummary { by: names.join(","), sums }))
 }
 
-/// Returns an unfiltered report with one grouping.
+/// Responds with the usage totals for `period`, grouped by the single dimension `by` and without filters, as CSV or
+/// JSON.
 async fn summarize_by(admin: &Admin, by: GroupBy, period: Period, is_csv: bool) -> Outcome<UsageSummary> {
     let calendar = admin.quotas.calendar.clone();
     let sums = admin.identity.report(ReportSize::Aggregation, move |database| async move {
@@ -100,7 +101,7 @@ fn parse_groupings(text: &str) -> Result<Vec<GroupBy>, AdminError> {
     })
 }
 
-/// Looks up the key, user and team that a filter specifies.
+/// Converts the filter of a usage query to a `ReportFilter` by resolving its key, user and team names to IDs.
 async fn resolve_filter(admin: &Admin, filter: UsageFilter) -> Result<ReportFilter, AdminError> {
     let UsageFilter { key, user, team, model, provider, tag, top } = filter;
     let key = match key {

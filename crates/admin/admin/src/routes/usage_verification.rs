@@ -8,7 +8,8 @@ use store::format::{self, rfc3339};
 use store::identity::{ReportSize, quota_name};
 use store::usage::{Difference, Gap, compare, gaps};
 
-/// Temporary differences are expected while requests are running or records are in transit.
+/// Compares the usage records in the database with the cluster's quota counters, and reports every difference and gap.
+/// Temporary differences are expected while requests are running or their records have not been written yet.
 pub(super) async fn verify(State(admin): State<Admin>, _: Input) -> Outcome<UsageVerification> {
     let quotas = admin.quotas.clone();
     let found = admin.identity.report(ReportSize::Aggregation, move |database| async move {

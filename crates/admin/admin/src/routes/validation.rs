@@ -13,12 +13,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use store::identity::LIMIT_MAX;
 
-/// A type that a query, a body or a row can be parsed into.
+/// A type that a query string, a JSON body or one row of a bulk request can be validated against and parsed into.
 pub(crate) trait RequestType: DeserializeOwned + JsonSchema + 'static {}
 
 impl<T: DeserializeOwned + JsonSchema + 'static> RequestType for T {}
 
-/// Parses the fields of a query, a body or a row.
+/// Validates the fields of a query string, a JSON body or a bulk request row against the schema of `T`, and
+/// deserializes them.
 ///
 /// Integers and booleans can be strings, as they are in queries and forms. `null` means that a field is omitted, unless
 /// the field is a [`admin_api::Patch`].
@@ -54,7 +55,8 @@ pub(super) fn sanitize_name(field: &str) -> String {
     field.chars().filter(|c| !c.is_control()).take(64).collect()
 }
 
-/// Checks the fields of an object, and converts each value to the form that serde expects.
+/// Validates a JSON object against `schema` and normalizes it in place for serde, e.g. by converting numeric strings to
+/// numbers.
 fn check_object(schema: &Value, fields: &mut JsonObject) -> Result<(), AdminError> {
     let no_properties = JsonObject::new();
     let properties = schema["properties"].as_object().unwrap_or(&no_properties);
@@ -111,7 +113,8 @@ fn check_array(field: &str, item_schema: &Value, value: &mut Value) -> Result<()
     items.iter_mut().try_for_each(|item| check_value(field, item_schema, item))
 }
 
-/// Checks an integer's range, which is at most [`LIMIT_MAX`] in either direction unless the schema has other bounds.
+/// Checks that `value` is an integer within the schema's bounds, converting it from a string if necessary. Without
+/// explicit bounds, its magnitude can be at most [`LIMIT_MAX`].
 fn check_integer(schema: &Value, value: &mut Value) -> Result<(), String> {
     let bound = |keyword: &str| schema[keyword].as_number().and_then(serde_json::Number::as_i128);
     let type_max = i128::from(if schema["format"] == "uint32" { u32::MAX.into() } else { LIMIT_MAX });
@@ -130,7 +133,8 @@ fn check_integer(schema: &Value, value: &mut Value) -> Result<(), String> {
     }
 }
 
-/// Returns the only type of a schema other than `null`, or an empty string if it allows several types.
+/// Returns the name of a JSON schema's type, ignoring `null`. Returns an empty string unless there is exactly one such
+/// type.
 pub(super) fn type_name(schema: &Value) -> &str {
     match &schema["type"] {
         Value::String(name) => name,

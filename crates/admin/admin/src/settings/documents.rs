@@ -29,31 +29,36 @@ use std::time::Duration;
 use store::{Hash, Store};
 use tokio::sync::oneshot;
 
-/// The maximum size of a document. Nodes send a document in a single message.
+/// The maximum size of a replicated settings document, in bytes. The size is capped because nodes send a document in a
+/// single message.
 const BYTES_MAX: usize = 8 << 20;
 
-/// The delay before a node requests a missing document again. In all other cases, the node checks every `POLL_INTERVAL`.
+/// The delay before a node retries fetching a settings document that it is missing.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// How long to wait for another node to respond to a message about settings documents. The measured network round-trip
+/// time is added to this timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The slowest expected transfer of a document, which extends the timeout.
+/// The slowest expected transfer rate between nodes, in bytes per millisecond. Used to extend the timeout for sending a
+/// large document.
 const BYTES_PER_MS: usize = 1_000;
 
 /// The maximum time that another node can take to send a document.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The maximum time that startup waits for a document that other nodes have. A new connection and the exchange take four round trips, 600 ms
-/// at the largest supported distance. A slower exchange continues in the background.
+/// How long startup waits to fetch the latest settings document from other nodes. Connecting and fetching take four
+/// round trips, or 600 ms at the highest supported latency. After the timeout, the fetch continues in the background.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The maximum time that a change waits until the reachable nodes apply it. They already have the document, so this takes about two round
-/// trips, 300 ms at the largest supported distance. The response lists any node that is late.
+/// How long a settings change waits for all reachable nodes to apply it. The nodes already have the document, so this
+/// takes about two round trips, or 300 ms at the highest supported latency. The API response lists any node that is
+/// late.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The ledger's reference to a document.
+/// Identifies the current version of a settings document. The Raft state (the ledger) stores only this reference, and
+/// the contents are replicated separately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DocumentRef {
     /// The version number, which each change increments by one. Zero means that there has never been a document.
@@ -64,26 +69,31 @@ pub(crate) struct DocumentRef {
     pub is_required: bool,
 }
 
-/// A type of document, and the component that applies such documents on this node.
+/// A type of replicated settings document, such as added models or guardrail rules. The implementing value applies
+/// those documents to this node.
 pub(crate) trait Kind: Send + Sync + 'static {
     /// The name of the file in the data directory.
     const FILE: &'static str;
     /// The name of the job that keeps this node's copy up to date.
     const JOB: &'static str;
-    /// The prefix of these documents' names in peer messages. Provider API keys use JSON names instead.
+    /// The prefix that identifies this type of document in messages between nodes, e.g. `models/`. Provider API keys,
+    /// which share these messages, use JSON names without a prefix.
     const PREFIX: &'static str;
-    /// A description of the documents' contents, for messages.
+    /// A short name for the documents' contents, used in log and error messages, e.g. "model settings".
     const DESCRIPTION: &'static str;
-    /// A description of how a node with an unreadable file behaves until it receives the document from another node.
+    /// The end of the log message about an unreadable settings file. It describes how the node behaves until it
+    /// receives the document from another node.
     const FALLBACK_NOTE: &'static str;
     /// The CLI command that shows the settings in effect.
     const SHOW_COMMAND: &'static str;
 
-    /// Returns the ledger's reference to the current document.
+    /// Returns the version number and hash of the current document, as recorded in the replicated `state`.
     fn current_ref(state: &State) -> DocumentRef;
-    /// Returns the document's version number, which is watched for changes.
+    /// Selects this document type's version number from `versions`. The sync job watches that number to detect a new
+    /// document.
     fn version(versions: &Versions) -> u64;
-    /// Returns the operation that makes the ledger refer to another document.
+    /// Returns the Raft operation that makes `named` the cluster's current document. `by` is the actor who made the
+    /// change.
     fn op(named: DocumentRef, by: &str) -> Op;
     /// Returns whether this build supports every feature that `body` uses.
     fn is_supported(body: &str) -> bool;
@@ -91,7 +101,8 @@ pub(crate) trait Kind: Send + Sync + 'static {
     fn active_version(&self) -> Option<u64>;
     /// Applies a document body and returns whether that succeeded.
     fn apply(&self, body: &str) -> bool;
-    /// Records whether this node lacks the document that the ledger refers to.
+    /// Records whether this node is missing a required version of the document, in which case it must stop using its
+    /// previous version.
     fn set_behind(&self, is_behind: bool);
 }
 
@@ -103,13 +114,13 @@ pub(crate) struct NextDocument {
     pub is_required: bool,
 }
 
-/// The state from which a change starts.
+/// The existing settings document that is passed to an edit, with the version number that the edited document will get.
 pub(crate) struct CurrentDocument {
     /// The version number of the next document.
     pub number: u64,
-    /// The current document. This is `None` before the first document exists, and if `is_lost` is set.
+    /// The text of the current document. `None` if no document has ever been created, or if `is_lost` is true.
     pub body: Option<String>,
-    /// Whether the ledger refers to a document that no reachable node has.
+    /// Whether the cluster has committed a document that no reachable node has a copy of.
     pub is_lost: bool,
 }
 
@@ -125,20 +136,21 @@ impl<K> Clone for Documents<K> {
 pub(crate) struct DocumentsInner<K> {
     kind: K,
     leader: Leader,
-    /// The documents on disk. The lock is held while the file is written, so only threads that may block can take it.
+    /// The documents on disk. The lock is held during file writes, so it must be taken only on blocking threads, not in
+    /// async code.
     store: Mutex<Store>,
     /// A lock that serializes the changes started on this node.
     change_lock: tokio::sync::Mutex<()>,
 }
 
-/// A node's status with respect to the document that the ledger refers to.
+/// Whether this node has applied the cluster's current settings document, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SyncStatus {
     /// The document is in effect on this node.
     Applied,
     /// The node does not have the document.
     Missing,
-    /// The document on the node's disk is newer than the node's copy of the ledger.
+    /// The document on this node's disk is newer than the version in its Raft state, which has not caught up yet.
     Ahead,
     /// The node's build cannot use the document.
     Unusable,
@@ -167,12 +179,13 @@ impl<K: Kind> Documents<K> {
         &self.0.kind
     }
 
-    /// Returns the handle to the ledger.
+    /// Returns the handle that reads the replicated cluster state and proposes changes to the Raft leader.
     pub(crate) fn leader(&self) -> &Leader {
         &self.0.leader
     }
 
-    /// Starts the job that applies the document that the ledger refers to. The job runs until the node shuts down.
+    /// Starts the background job that keeps this node on the cluster's current document until shutdown. Waits up to
+    /// `STARTUP_TIMEOUT` for the first sync.
     pub(crate) async fn start_sync(&self) {
         let (settled, first) = oneshot::channel();
         let job = jobs::Job::new(K::JOB).reported_elsewhere();
@@ -216,8 +229,8 @@ impl<K: Kind> Documents<K> {
         }
     }
 
-    /// Applies the document that the ledger refers to. If this node lacks the document, immediately requests it from
-    /// the other nodes.
+    /// Applies the cluster's current settings document on this node. If this node does not have the document, first
+    /// fetches it from the other nodes.
     async fn sync_once(&self) -> SyncStatus {
         let status = self.apply_stored().await;
         if status != SyncStatus::Missing {
@@ -255,7 +268,8 @@ impl<K: Kind> Documents<K> {
         self.with_store(DocumentsInner::<K>::apply_stored).await.unwrap_or(SyncStatus::Unusable)
     }
 
-    /// Sends a message to all other members, and yields each member's resulting documents in order of response.
+    /// Sends `message` to all other nodes concurrently, and yields each node's ID and response in the order in which
+    /// the responses arrive.
     fn query_peers(
         &self,
         message: &SettingsMessage,
@@ -271,7 +285,8 @@ impl<K: Kind> Documents<K> {
         others.map(query_peer).collect()
     }
 
-    /// Returns the documents that each node has, including this node, sorted by node ID.
+    /// Returns each node's list of stored documents, including this node's, sorted by node ID. `hash` identifies the
+    /// current document, whose contents are not transferred.
     async fn nodes(&self, hash: Hash) -> Vec<PeerResponse> {
         let own_id = self.0.leader.group().identity().node_id;
         let known = self
@@ -295,8 +310,8 @@ impl<K: Kind> Documents<K> {
         self.with_store(|_, store| store.documents().active().map(|written| written.body.clone())).await?
     }
 
-    /// Returns the ledger's reference to the document, and whether each node has applied it. The list of nodes is empty
-    /// if there has never been a document.
+    /// Returns the version and hash of the cluster's current document, and whether each node has applied it. The list
+    /// of nodes is empty if no document has ever been created.
     pub(crate) async fn sync_status(&self) -> (DocumentRef, Vec<NodeSyncStatus>) {
         let reference = self.0.current_ref();
         let nodes = match reference.number {
@@ -316,8 +331,9 @@ impl<K: Kind> Documents<K> {
         self.0.leader.catch_up().await && self.sync_once().await == SyncStatus::Applied
     }
 
-    /// Replicates the document that `edit` returns, if any, to all nodes. Returns whether there was a new document.
-    /// `precheck` checks the ledger's state first.
+    /// Calls `edit` on the current document and replicates the result to all nodes. Returns `false` if `edit` produces
+    /// no new document. Fails without editing if `precheck` rejects the cluster state, or if `version` is given and is
+    /// outdated.
     pub(crate) async fn change(
         &self,
         version: Option<u64>,
@@ -369,7 +385,8 @@ impl<K: Kind> Documents<K> {
         Ok(true)
     }
 
-    /// Stores a document on a majority of the voters, and then records the reference in the ledger.
+    /// Stores a new document on a majority of the voting nodes, and then commits its reference through Raft to make it
+    /// the current document.
     async fn commit(&self, written: VersionedDocument, reference: DocumentRef, by: &str) -> Result<(), AdminError> {
         let given = peer_messages::setting(K::PREFIX, &reference.hash, &written);
         let kept = self.with_store(move |_, store| store.add(written)).await;
@@ -421,7 +438,8 @@ impl<K: Kind> Documents<K> {
         let _ = tokio::time::timeout(APPLY_TIMEOUT, until).await;
     }
 
-    /// Handles a peer message about these documents.
+    /// Handles a settings message from another node. Stores the documents that it contains, and responds with the
+    /// documents that it requests and a list of all documents on this node.
     pub(crate) fn handle_message(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let response = self.with_store(move |_, store| {
@@ -438,12 +456,13 @@ impl<K: Kind> Documents<K> {
 }
 
 impl<K: Kind> DocumentsInner<K> {
-    /// Returns the reference to the current document in this node's copy of the ledger.
+    /// Returns the version and hash of the cluster's current document, according to this node's copy of the replicated
+    /// state.
     fn current_ref(&self) -> DocumentRef {
         self.leader.with_state(K::current_ref)
     }
 
-    /// Applies the document that the ledger refers to, if it is in this node's store.
+    /// Applies the cluster's current settings document if it is in this node's store, and returns the resulting status.
     fn apply_stored(&self, store: &mut Store) -> SyncStatus {
         let reference = self.current_ref();
         let stored = store.documents();

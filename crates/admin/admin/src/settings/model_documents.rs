@@ -26,16 +26,18 @@ use store::price_book::PriceBook;
 use store::private_file;
 use tokio::time::Instant;
 
-/// The maximum number of attempts at a change when the models are being changed concurrently.
+/// The maximum number of times that a model change is attempted when it conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 10;
 
-/// The minimum interval between the cluster queries that requests for an unknown model trigger.
+/// The minimum interval between syncs of the model list with the cluster. Client requests for an unknown model trigger
+/// such a sync, so the rate must be limited.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A function that edits the added models. It may be called several times.
+/// A function that edits the models added at runtime. It may be called several times, because a change is retried after
+/// a conflict.
 pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &ServedConfig) -> Result<(), AdminError> + Send + Sync>;
 
-/// An edit, and the limits that it specifies.
+/// An edit to the models added at runtime, together with the limit settings that the request sets explicitly.
 pub(crate) struct ModelEdit {
     pub(crate) edit: Edit,
     pub(crate) specified_keys: SpecifiedKeys,
@@ -157,7 +159,7 @@ pub(crate) struct ModelDocuments {
 }
 
 impl ModelDocuments {
-    /// Opens the store and serves the previously added models that are on this node's disk.
+    /// Opens the model store on this node's disk, and starts serving the models that were previously added at runtime.
     pub(crate) async fn open(
         app: Arc<App>,
         leader: Leader,
@@ -178,7 +180,8 @@ impl ModelDocuments {
         &self.limits
     }
 
-    /// Applies the limits that were edited in the node's file since it was last read.
+    /// Applies to the cluster the model limits that have changed in this node's configuration file since the file was
+    /// last read.
     pub(crate) async fn apply_file_limits(&self) {
         self.file_limits.apply_with_retry().await;
     }
@@ -188,7 +191,8 @@ impl ModelDocuments {
         &self.documents
     }
 
-    /// Catches up with the cluster's models. Concurrent callers share a single query to the cluster.
+    /// Fetches and applies the cluster's latest model settings, at most once per `CATCH_UP_INTERVAL`. Concurrent
+    /// callers share a single query to the cluster.
     pub(crate) async fn catch_up(&self) {
         let mut last_catch_up = self.last_catch_up.lock().await;
         if last_catch_up.is_some_and(|at| at.elapsed() < CATCH_UP_INTERVAL) {
@@ -198,8 +202,8 @@ impl ModelDocuments {
         *last_catch_up = Some(Instant::now());
     }
 
-    /// Loads the models and aliases from the node's changed configuration file. Also creates the pools that the ledger
-    /// lacks, and applies edited limits.
+    /// Reloads the models and aliases from `file`, the new contents of this node's configuration file. Also registers
+    /// the pools of new models with the cluster, and applies the limits that changed in the file.
     pub(crate) async fn set_file(&self, file: Config) {
         let documents = self.documents.clone();
         let changed = tokio::task::spawn_blocking(move || {
@@ -215,13 +219,14 @@ impl ModelDocuments {
         }
     }
 
-    /// Returns the version of the models, and whether each node has applied it.
+    /// Returns the version number of the cluster's model settings, and whether each node has applied that version.
     pub(crate) async fn sync_status(&self) -> (u64, Vec<NodeSyncStatus>) {
         let (named, nodes) = self.documents.sync_status().await;
         (named.number, nodes)
     }
 
-    /// Rejects added models that a node would reject in its configuration file.
+    /// Validates `after`, a proposed set of models added at runtime, with the same rules that apply to models in a
+    /// configuration file.
     pub(crate) fn check(&self, after: &AddedModels) -> Result<(), AdminError> {
         let configured = self.documents.kind().app.pools.served_config();
         check(&configured.file, &configured.added, after)
@@ -257,7 +262,8 @@ impl ModelDocuments {
         }
     }
 
-    /// Stores the changed models, and returns the changes of limits that follow from them.
+    /// Applies `edit` to the model document and replicates the result. Returns the limit changes that the edit implies,
+    /// which have not been applied yet.
     async fn commit(
         &self,
         edit: Edit,
@@ -307,7 +313,8 @@ impl ModelDocuments {
         plan.await.map_err(|_| AdminError::Internal)
     }
 
-    /// Creates the ledger pools that the models need, before the models serve any request.
+    /// Registers a pool in the replicated cluster state for each model in `served` that has none yet. This must happen
+    /// before the model serves requests.
     async fn create_pools(&self, served: &Config) {
         let leader = self.documents.leader();
         let stamp = leader.stamp();

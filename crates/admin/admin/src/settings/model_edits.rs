@@ -10,8 +10,8 @@ use gateway_config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 use serde_json::{Map, Value};
 use std::sync::Arc;
 
-/// The model settings that belong to the model's single upstream. They move into a target when the model gets several
-/// targets.
+/// The settings that describe a model's upstream connection. A model with one upstream has them at the top level, and
+/// they move into a `targets` entry when the model gets several targets.
 const UPSTREAM_KEYS: [&str; 16] = [
     "auth",
     "region",
@@ -38,16 +38,18 @@ pub(crate) struct ModelChange {
     pub is_new: Option<bool>,
     /// Whether the model overrides a model of the same name in the configuration files.
     pub overrides_file: bool,
-    /// The new values for keys of a `provider.local` table. A null value unsets the key.
+    /// The model settings to change, with the same keys as a model's `provider.local` table in the configuration file.
+    /// A null value removes the setting.
     pub set: Map<String, Value>,
-    /// The new values for the target identified by `name`, in the same form as `set`. A missing target is created.
+    /// The settings to change on one target, which is identified by the map's `name` entry and is created if it does
+    /// not exist. A null value removes the setting.
     pub target: Option<Map<String, Value>>,
     /// The name of a target to remove.
     pub remove_target: Option<String>,
 }
 
 impl ModelChange {
-    /// Returns the limits that the change specifies.
+    /// Returns the keys of the limit settings that this change sets explicitly for `model` or its target.
     pub(crate) fn specified_keys(&self, model: &str) -> SpecifiedKeys {
         let mut table = self.set.clone();
         if let Some(target) = &self.target {
@@ -57,7 +59,8 @@ impl ModelChange {
     }
 }
 
-/// Returns the keys that a change replaces by setting the same rate in another unit, e.g. `max_rps` for `max_rpm`.
+/// Returns the setting keys that must be cleared because `change` sets the same rate limit in another unit. For
+/// example, setting `max_rpm` clears `max_rps`.
 fn other_units(change: &Map<String, Value>) -> impl Iterator<Item = &'static str> {
     let is_set = |key: &&str| change.get(*key).is_some_and(|value| !value.is_null());
     let changed = LIMITS.into_iter().filter(move |limit| limit.value_keys.iter().any(is_set));
@@ -196,7 +199,8 @@ pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
     }))
 }
 
-/// Restores a model's redacted URLs from its stored settings, or from the file entry that it overrides. Returns what is still missing.
+/// Replaces the redacted secrets in a model's URLs with the real values from its `stored` settings, or from the
+/// configuration file entry that it overrides. Returns a description of each secret that could not be restored.
 fn restore_urls(
     name: &str,
     model: &mut AddedModel,
@@ -218,8 +222,8 @@ fn keep_key(table: &mut Map<String, Value>, before: &Map<String, Value>) {
     }
 }
 
-/// Rejects an API key that refers to a node's file or environment variable, which an admin must not read. An admin may
-/// provide the key itself, or choose a secret from the node's configuration file.
+/// Rejects a provider `api_key` that refers to a file or an environment variable, because an admin must not be able to
+/// read those on a node. A literal key or a `secret:NAME` reference is allowed.
 fn check_api_keys(table: &Map<String, Value>) -> Result<(), AdminError> {
     let Some(key) = table.get("api_key").and_then(Value::as_str) else { return Ok(()) };
     if !Secret::is_local_source(key) {
@@ -231,7 +235,8 @@ fn check_api_keys(table: &Map<String, Value>) -> Result<(), AdminError> {
     Err(AdminError::invalid("api_key", problem))
 }
 
-/// Returns a model's targets. A model without a target list is converted into its own only target.
+/// Returns a model's targets. If the model has no `targets` list, its top-level upstream settings are moved out of
+/// `model` and returned as a single target.
 fn model_targets(name: &str, model: &mut AddedModel, configured: &ServedConfig) -> Vec<Value> {
     if let Some(Value::Array(targets)) = model.fields.get("targets") {
         return targets.clone();

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of changes that are kept.
 const CHANGES_MAX: usize = 100;
 
-/// The maximum total size of the changes in the document.
+/// The maximum total size of the change history, in bytes of JSON. The oldest changes are dropped to stay within this
+/// size.
 const BYTES_MAX: usize = 1 << 20;
 
-/// One change to the added models.
+/// One entry in the change history of the models and aliases that were added at runtime.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Change {
     /// The version that the change created.
@@ -20,9 +21,9 @@ pub(crate) struct Change {
     pub at_us: u64,
     /// The actor who made the change.
     pub by: String,
-    /// The affected entries before the change. Entries that did not exist are absent.
+    /// The changed models and aliases as they were before the change. Those that the change created are absent.
     pub before: AddedModels,
-    /// The affected entries after the change.
+    /// The changed models and aliases as they are after the change. Those that the change deleted are absent.
     pub after: AddedModels,
 }
 

@@ -4,10 +4,12 @@ use crate::error::AdminError;
 use crate::format::{capitalize, ensure_period};
 use gateway_config::{AddedModels, Config, Problem};
 
-/// The first words of problems that continue a sentence whose subject is the setting.
+/// The verbs that mark a validation message as lacking a subject, e.g. "must be a number". Such a message is turned
+/// into a sentence by prefixing the setting's name.
 const VERBS: [&str; 8] = ["must ", "is ", "can ", "cannot ", "requires ", "contains ", "uses ", "refers "];
 
-/// Rejects a change that a node would reject in its configuration file. Problems that existed before the change are ignored.
+/// Validates a change from `before` to `after` in the models added at runtime, with the same rules that apply to a
+/// configuration file. Problems that already existed before the change are ignored.
 pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) -> Result<(), AdminError> {
     let problems = |added: &AddedModels| {
         let (served, mut problems) = file.with_added(added);
@@ -23,8 +25,8 @@ pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) ->
     Err(AdminError::invalid(&problem.key, describe(&problem, in_use.map(String::as_str))))
 }
 
-/// Describes a problem using the name of the model or alias instead of its configuration key. This may be a different
-/// model or alias than the admin changed.
+/// Formats a validation problem as an error message that names the affected model or alias instead of its configuration
+/// key. The affected model or alias is not necessarily the one that the admin changed.
 ///
 /// `in_use` is the model that the change deletes, if the problem is a reference to it.
 fn describe(Problem { key, message }: &Problem, in_use: Option<&str>) -> String {

@@ -16,7 +16,8 @@ pub(crate) fn redact_table(table: Table) -> Table {
     }
 }
 
-/// Returns the value to store for a setting: `given` itself, or the stored value that `given` is the redacted form of.
+/// Returns the value to store for the setting `name`. If `given` contains redacted secrets, returns the value in
+/// `stored` whose redacted form equals `given`. Otherwise returns `given` unchanged.
 ///
 /// # Errors
 /// Returns a description of the missing secrets if `given` is redacted and matches no stored value.
@@ -33,7 +34,8 @@ pub(crate) fn restore<'a>(
     found.map(str::to_owned).ok_or_else(|| missing.join(" and "))
 }
 
-/// Builds the error for settings whose secrets this cluster does not have. Each entry describes one setting.
+/// Builds the error for submitted settings that contain redacted secrets which cannot be restored from stored values.
+/// Each entry of `missing` describes one such setting.
 pub(crate) fn missing_error(field: &str, missing: &[String]) -> AdminError {
     let problem = format!(
         "{}. The cluster has no stored secret for a matching URL. Replace each `{}` with the real value.",
@@ -43,8 +45,9 @@ pub(crate) fn missing_error(field: &str, missing: &[String]) -> AdminError {
     AdminError::invalid(field, problem)
 }
 
-/// Restores the redacted settings of a model and its targets from earlier versions of that model, the preferred one first.
-/// Returns a description of each setting that could not be restored.
+/// Replaces the redacted secrets in the settings of a model and its targets with the real values from `stored`, which
+/// lists earlier versions of the model in order of preference. Returns a description of each setting that could not be
+/// restored.
 pub(crate) fn restore_model(model: &str, fields: &mut Table, stored: &[&Table]) -> Vec<String> {
     let mut missing = Vec::new();
     restore_table(&format!("model \"{model}\""), fields, stored, &mut missing);
@@ -57,7 +60,8 @@ pub(crate) fn restore_model(model: &str, fields: &mut Table, stored: &[&Table]) 
     missing
 }
 
-/// Finds a target in a model's table. A model without `targets` is its own only target.
+/// Returns the settings of the target `name` within a model's settings. A model without a `targets` list counts as a
+/// single target that has the model's name.
 fn find_target<'a>(model: &str, table: &'a Table, name: &str) -> Option<&'a Table> {
     match table.get("targets").and_then(Value::as_array) {
         Some(targets) => targets.iter().find(|target| target["name"] == name)?.as_object(),

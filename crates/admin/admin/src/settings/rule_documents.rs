@@ -15,10 +15,10 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A function that computes the new rules.
+/// A function that computes the new guardrail rules from the current and previous rules.
 pub(crate) type Edit = Box<dyn FnOnce(&BaseRules) -> Result<RuleSet, AdminError> + Send>;
 
-/// The rules from which a change starts.
+/// The input to a guardrail edit: the current rules, and the previous rules for an undo.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BaseRules {
     /// The current rules, or `None` if no reachable node has them.
@@ -27,7 +27,8 @@ pub(crate) struct BaseRules {
     pub previous: Option<RuleSet>,
 }
 
-/// The maximum document size at which the previous rules are still kept.
+/// The maximum size of a guardrail document that also contains the previous rules, in bytes. A larger document omits
+/// them, so its change cannot be undone.
 const UNDO_BYTES_MAX: usize = 4 << 20;
 
 /// A change to the guardrail rules.
@@ -53,7 +54,7 @@ pub(crate) struct FirewallState {
     pub version: u64,
     /// This node's copy of the rules.
     pub rules: RuleSet,
-    /// The status of every cluster member; empty if there have never been any rules.
+    /// Whether each node has applied the current guardrail rules. Empty if rules have never been configured.
     pub nodes: Vec<GuardrailNode>,
 }
 
@@ -108,7 +109,8 @@ impl Kind for Rules {
     }
 }
 
-/// Parses a document. Returns `None` if another build wrote content that this build does not support.
+/// Parses a guardrail rules document from JSON. Returns `None` if it cannot be parsed, e.g. because a newer release
+/// wrote it.
 fn read(body: &str) -> Option<RulesDocument> {
     serde_json::from_str(body).ok()
 }
@@ -192,7 +194,7 @@ fn new_secret() -> Result<[u8; 32], AdminError> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Returns a serialized document in the form that nodes store.
+    /// Returns the JSON of a test document that has the version `number` and no guardrail rules.
     pub(crate) fn document(number: u64) -> String {
         encode(&RulesDocument { number, secret: [1; 32], rules: RuleSet::default(), before: None })
     }

@@ -12,16 +12,18 @@ use engine::marketplace::{AgreementCall, PreemptionCall};
 use futures_util::future::BoxFuture;
 use raft::{MergeError, SettingsMessage};
 
-/// Every kind of message that nodes send through the settings exchange.
+/// The types of messages that nodes send each other over the channel for settings replication, which also carries other
+/// calls between nodes.
 #[derive(Debug, PartialEq, Eq)]
 enum MessageKind {
-    /// A call on behalf of an operator.
+    /// A query or command from another node that is handling an admin request, e.g. to collect this node's `gateway
+    /// doctor` findings.
     Call(IncomingCall),
-    /// A call about batch files, which the `batches` crate parses.
+    /// A request from another node about batch files. The `batches` crate parses and handles it.
     BatchFile,
     /// A notification that the marketplace agreement has changed.
     MarketplaceAgreement,
-    /// A request to preempt a response that runs for a marketplace buyer.
+    /// A request to interrupt a response that this gateway is generating for a marketplace buyer.
     MarketplacePreemption(PreemptionCall),
     /// Replication of the guardrail rules.
     Rules,

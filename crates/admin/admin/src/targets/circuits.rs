@@ -15,7 +15,8 @@ pub(crate) fn all(app: &App) -> Vec<CircuitBreaker> {
     target_names(app).iter().map(|target| for_target(&app.routing_policy.circuits, target)).collect()
 }
 
-/// Opens or closes a target's circuit breaker. Once opened this way, it stays open until it is closed manually.
+/// Manually opens or closes a target's circuit breaker. A manually opened circuit breaker stays open until it is closed
+/// manually.
 pub(crate) async fn set_for_target(
     app: &App,
     target: &str,
@@ -33,7 +34,7 @@ fn target_names(app: &App) -> BTreeSet<Arc<str>> {
     app.pools.all().iter().flat_map(|pool| &pool.targets).map(|target| target.name.clone()).collect()
 }
 
-/// Returns the status of a target's circuit breaker in this node's copy of the ledger.
+/// Returns the status of a target's circuit breaker, according to this node's copy of the replicated cluster state.
 pub(crate) fn for_target(circuits: &Circuits, target: &str) -> CircuitBreaker {
     let Some(leader) = circuits.leader() else { return view(target, None, Stamp(0)) };
     let now = leader.stamp();
@@ -53,7 +54,8 @@ pub(crate) async fn set(circuits: &Circuits, target: &str, open: bool, by: &str)
     }
 }
 
-/// Builds the operator's view of a circuit breaker.
+/// Converts a target's circuit breaker state to its admin API representation. If `circuit` is `None`, the circuit
+/// breaker is reported as closed.
 pub(crate) fn view(target: &str, circuit: Option<&Circuit>, now: Stamp) -> CircuitBreaker {
     let ms = |us: u64| us / 1_000;
     let phase = circuit.map_or(Phase::Closed, Circuit::phase);

@@ -25,18 +25,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The interval at which a node compares its keys with the other nodes' keys.
+/// The interval at which a node synchronizes its provider API keys with the other nodes.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// How long to wait for another node to respond when synchronizing provider API keys. The measured network round-trip
+/// time is added to this timeout.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The maximum time that startup waits for the provider API keys that other nodes have. A new connection and the exchange take four round
-/// trips, 600 ms at the largest supported distance. A slower exchange continues in the background.
+/// How long startup waits to fetch provider API keys from the other nodes. Connecting and fetching take four round
+/// trips, or 600 ms at the highest supported latency. After the timeout, the fetch continues in the background.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The maximum time that closing a circuit breaker can take, after which a probe closes it. This is one decision by the leader, under 400 ms
-/// at the largest supported distance (150 ms).
+/// How long a key change waits for the leader to close a target's circuit breaker, which takes under 400 ms at the
+/// highest supported latency (150 ms). After a timeout, the circuit breaker stays open until a probe request succeeds.
 const CIRCUIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the key file in the data directory.
@@ -91,7 +92,8 @@ impl TargetKeys {
         tokio::task::spawn_blocking(work).await.ok()
     }
 
-    /// Removes expired keys, and compares this node's keys with the other nodes' keys.
+    /// Runs one round of provider API key synchronization: removes expired fallback keys, then fetches newer keys from
+    /// the other nodes. Signals `compared` when the first round completes.
     async fn compare(&self, compared: &mut Option<oneshot::Sender<()>>) -> jobs::Outcome {
         self.with_store(KeySetter::remove_expired).await;
         let responses = self.exchange_with_peers(Vec::new()).await;
@@ -102,8 +104,8 @@ impl TargetKeys {
         Ok(responses.into_iter().try_for_each(|(_, response)| response.map(drop))?)
     }
 
-    /// Sends settings to all other members and applies the settings that they return. Returns the versions that each
-    /// member then has.
+    /// Sends the key changes in `given` to all other nodes, and applies the newer changes that they return. Returns
+    /// each node's ID with the key versions that it now has, or with an error message.
     async fn exchange_with_peers(&self, given: Vec<Setting>) -> Vec<(u64, Result<Vec<KnownSetting>, String>)> {
         let group = &self.0.group;
         let own_id = group.identity().node_id;
@@ -133,13 +135,15 @@ impl TargetKeys {
         join_all(exchanges).await
     }
 
-    /// Lists the keys that were set by a command, with the nodes that have them.
+    /// Lists the provider API keys that were set at runtime, each with its sync status on every node. The secrets are
+    /// not included.
     pub(crate) async fn list(&self) -> Vec<TargetKey> {
         let message = self.exchange_with_peers(Vec::new()).await;
         self.views(message).await.into_values().collect()
     }
 
-    /// Replaces a key on all nodes, once its provider accepts the new one. `before_test` runs only if the provider is called.
+    /// Tests a target's new API key with the provider, and then replaces the key on all nodes. `before_test` is awaited
+    /// just before the test request, and is not run if the test is skipped.
     pub(crate) async fn change(
         &self,
         change: TargetKeyChange,
@@ -210,7 +214,8 @@ impl TargetKeys {
         Ok(())
     }
 
-    /// Closes the circuit breakers that failures opened, because the provider now responds and accepts the key.
+    /// Closes the circuit breakers of `targets` after their new API key has passed its test. Manually opened circuit
+    /// breakers stay open.
     async fn close_circuits(&self, targets: &[HttpTarget], by: &str) {
         let known = &self.0.app.routing_policy.circuits;
         for name in targets.iter().map(|target| &target.target.name).collect::<std::collections::BTreeSet<_>>() {
@@ -228,7 +233,8 @@ impl TargetKeys {
         }
     }
 
-    /// Builds the view of each change that still has an effect, given the other nodes' versions.
+    /// Returns the admin API representation of each runtime key change that is still in effect, by target. `others`
+    /// lists the key versions on each other node, from which the sync status is derived.
     async fn views(&self, others: Vec<(u64, Result<Vec<KnownSetting>, String>)>) -> BTreeMap<TargetName, TargetKey> {
         let own_id = self.0.group.identity().node_id;
         let entries = self.with_store(|_, store| (store.entries().clone(), inventory(store))).await;

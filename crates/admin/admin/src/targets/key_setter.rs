@@ -14,14 +14,15 @@ use reqwest::Url;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The time for which the previous API key remains available as a fallback.
+/// How long a replaced provider API key remains available as a fallback for the new key, in microseconds.
 const PREVIOUS_KEY_TTL_US: u64 = 3_600_000_000;
 
 /// The shared state for setting provider API keys.
 pub(crate) struct KeySetter {
     pub(crate) app: Arc<App>,
     pub(crate) group: Participant,
-    /// The keys on disk. The lock is held while the file is written, so only threads that may block can take it.
+    /// The provider API keys on disk. The lock is held during file writes, so it must be taken only on blocking
+    /// threads, not in async code.
     pub(crate) store: Mutex<Store>,
 }
 
@@ -110,7 +111,8 @@ impl KeySetter {
         self.apply_to(store, targets);
     }
 
-    /// Returns the name under which the marketplace account is stored, in the same way as provider API keys.
+    /// Returns the reserved pseudo-target name under which the marketplace account is stored, so that it is replicated
+    /// like a provider API key.
     pub(crate) fn account() -> TargetName {
         TargetName { pool: String::new(), target: "marketplace".to_owned() }
     }
@@ -187,7 +189,8 @@ impl KeySetter {
         }
     }
 
-    /// Stores a change and applies it on this node. Returns the settings to send to the other nodes.
+    /// Sets the provider API key of `targets` on this node, or reverts to the configured key if `key` is `None`.
+    /// Returns the updates to send to the other nodes.
     pub(crate) fn write(
         &self,
         store: &mut Store,
@@ -262,7 +265,7 @@ pub(crate) fn pool_targets(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
     pools.iter().flat_map(targets_of_pool).collect()
 }
 
-/// Returns the name of a target in peer messages.
+/// Serializes a target's pool and name as the JSON string that identifies its API key in messages between nodes.
 pub(crate) fn name(target: &TargetName) -> String {
     serde_json::to_string(target).expect("two texts are JSON")
 }

@@ -47,25 +47,28 @@ impl fmt::Debug for Change {
     }
 }
 
-/// A change as stored on this node.
+/// A change to a target's provider API key as this node stores it, with its version and its relation to the key in this
+/// node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) version: Version,
     pub(crate) change: Change,
-    /// The fingerprint of the key in this node's configuration that the change replaced.
+    /// The fingerprint of the key that was in this node's configuration when the change was stored. Used to detect that
+    /// the configured key has been edited since then.
     pub(crate) replaced: Option<KeyFingerprint>,
-    /// Whether the key in the configuration has changed since, and therefore takes precedence.
+    /// Whether the configured key was edited after this change was stored. If so, the configured key is used and the
+    /// change is ignored.
     pub(crate) is_overruled: bool,
 }
 
-/// A salt and a hash that recognize an API key without storing it.
+/// A salted hash of a provider API key, used to recognize the key later without storing it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct KeyFingerprint(String);
 
 impl KeyFingerprint {
-    /// Returns the fingerprint of a key, or `None` if the system provides no randomness. Without a fingerprint, a
-    /// change stays in effect until the next change.
+    /// Computes a salted fingerprint of `key`. Returns `None` if the OS provides no randomness, in which case later
+    /// edits of the configured key cannot be detected and a runtime key stays in effect until it is replaced.
     pub(crate) fn from_key(key: Option<&Credential>) -> Option<Self> {
         let salt = getrandom::u64().ok()?;
         Some(Self(Self::text(salt, key)))
@@ -107,8 +110,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Reads the file. If the file is unreadable, logs the error and starts empty, because other nodes have the same
-    /// keys.
+    /// Loads the provider API key store from `path`. If the file is unreadable, logs the error and starts empty,
+    /// because the keys can be fetched from other nodes.
     pub(crate) fn open(path: PathBuf) -> Self {
         let entries = read(&path).unwrap_or_else(|cause| {
             tracing::error!(
@@ -125,7 +128,7 @@ impl Store {
         &self.entries
     }
 
-    /// Inserts or replaces entries, writing to disk first.
+    /// Inserts or replaces entries. The in-memory copy is updated only after the file has been written.
     pub(crate) fn put(&mut self, changed: impl IntoIterator<Item = (TargetName, Entry)>) -> io::Result<()> {
         let mut entries = self.entries.clone();
         entries.extend(changed);

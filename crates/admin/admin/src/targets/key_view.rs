@@ -14,7 +14,8 @@ pub(crate) struct TargetKeyChange {
     pub target: String,
     /// The new API key, or `None` to use the key in the configuration.
     pub key: Option<String>,
-    /// Whether the provider's other targets keep the key that they shared with this target.
+    /// Whether to change only this target. If `false`, all targets that share this target's current API key get the new
+    /// key too.
     pub only_this_target: bool,
     /// Whether to skip testing the key with the provider.
     pub skip_test: bool,
@@ -28,7 +29,8 @@ impl fmt::Debug for TargetKeyChange {
     }
 }
 
-/// Builds the view of a stored change, with its status on each node.
+/// Converts a stored provider API key change to its admin API representation, including whether each node has it.
+/// `nodes` contains each node's ID with its key versions or an error.
 pub(crate) fn view(target: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKey {
     let name = name(&target);
     let node = |(id, known): &(u64, Result<Vec<KnownSetting>, String>)| {

@@ -73,7 +73,8 @@ fn explain_targets(app: &App, pool: &Pool, model: &str, view: &mut RouteExplanat
     }
 }
 
-/// Returns the reason why a target is currently unavailable even for the smallest request, if any.
+/// Returns why a target cannot accept even a minimal request right now, e.g. an open circuit breaker, or `None` if it
+/// is available.
 fn unavailable_reason(app: &App, target: &Target) -> Option<String> {
     match app.routing_policy.circuits.status(&target.name) {
         CircuitStatus::Open(after) => {

@@ -22,7 +22,7 @@ pub(super) fn status_reason(batch: &Value) -> Option<String> {
     batch["tokligence"]["paused"].as_str().or(batch["errors"]["data"][0]["message"].as_str()).map(sanitize)
 }
 
-/// Returns a batch's total, completed and failed request counts.
+/// Returns a batch's request counts as `[total, completed, failed]`.
 pub(super) fn counts(batch: &Value) -> [u64; 3] {
     ["total", "completed", "failed"].map(|field| batch["request_counts"][field].as_u64().unwrap_or(0))
 }

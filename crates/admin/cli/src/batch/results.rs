@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The idle timeout for a download.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The result of one row. An incomplete response has both text and an error.
+/// The model's response or the error for one row of the input table. A truncated or filtered response has both.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RowResult {
     pub(super) response: Option<String>,
@@ -21,7 +21,8 @@ pub(super) struct RowResult {
 /// The results by row index.
 pub(super) type Results = HashMap<usize, RowResult>;
 
-/// Collects a batch's results for the rows that have no response yet. Files that no longer exist are skipped.
+/// Downloads a batch's output and error files, and adds their entries to `results` for the rows that have no response
+/// yet. Files that no longer exist are skipped.
 pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Results) -> Result<(), Failure> {
     for file in ["output_file_id", "error_file_id"].into_iter().filter_map(|file| batch[file].as_str()) {
         let mut body = match context
@@ -77,7 +78,8 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
     Some((row, RowResult { response: Some(content.to_owned()), error: error.to_owned() }))
 }
 
-/// Returns the table as CSV with two result columns, and a byte order mark so that Excel detects UTF-8.
+/// Returns the input table as CSV, with added `answer` and `error` columns. The output starts with a byte order mark so
+/// that Excel detects UTF-8.
 pub(super) fn to_csv(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
     let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
     let free = |name: &str| {

@@ -132,7 +132,8 @@ impl RunArgs {
         }
     }
 
-    /// Reads the table, and builds a batch input line for each row that has a prompt.
+    /// Reads the prompt file. Returns the table and, for each row that has a prompt, the row's index and its JSONL line
+    /// for the batch API.
     fn read(&self) -> Result<(Sheet, Vec<(usize, String)>), Failure> {
         let name = sheet::normalize_column(&self.column);
         let sheet = sheet::read_free_text(&self.prompts, &name).map_err(|failure| match failure {
@@ -237,7 +238,8 @@ impl RunArgs {
     }
 }
 
-/// Returns a table's batches since the whole table was last submitted, oldest first.
+/// Returns the earlier batches for the prompt table with the given `digest`, oldest first: the last batch that
+/// contained all rows, and the later batches that retried the remaining rows.
 async fn previous_batches(context: &Context, digest: &str) -> Result<Vec<Value>, Failure> {
     let mut found: Vec<Value> =
         fetch_own_batches(context).await?.into_iter().filter(|batch| batch["metadata"]["table"] == digest).collect();

@@ -96,7 +96,7 @@ pub(crate) struct BenchArgs {
     pub(crate) quiet: bool,
 }
 
-/// The protocol of requests.
+/// The API format of the requests that the load test sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Dialect {
     /// OpenAI Chat Completions API.
@@ -105,7 +105,7 @@ pub(crate) enum Dialect {
     Anthropic,
 }
 
-/// Priorities with their weights.
+/// The mix of request priorities in a load test, as `(priority, weight)` pairs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PriorityMix(pub(crate) Vec<(u8, u32)>);
 

@@ -41,7 +41,7 @@ pub(crate) enum Outcome {
         /// Whether the request is larger than a limit can ever allow, so that waiting would not help.
         too_large: bool,
     },
-    /// A missing or incomplete response.
+    /// No response arrived, or the response was cut off. The string describes the cause.
     Incomplete(String),
 }
 
@@ -50,10 +50,11 @@ pub(crate) enum Outcome {
 pub(crate) struct Sample {
     pub(crate) index: u64,
     pub(crate) priority: Option<u8>,
-    /// The scheduled start time. In a closed loop, this is the actual start time.
+    /// The time at which the request was scheduled to start, relative to the start of the run. In a closed loop (fixed
+    /// concurrency), this equals the actual start time.
     pub(crate) due: Duration,
     pub(crate) started: Duration,
-    /// The arrival time of the first byte of the response body.
+    /// The time at which the first byte of the response body arrived, relative to the start of the run.
     pub(crate) first_byte: Option<Duration>,
     pub(crate) ended: Duration,
     /// The HTTP status, or 0 if no response headers arrived.
@@ -269,7 +270,7 @@ fn ends_with_stop(tail: &[u8]) -> bool {
     event.is_some_and(|event| event["type"] == "message_stop")
 }
 
-/// Parses an error body in any of the API formats.
+/// Parses the body of an OpenAI or Anthropic error response into `Outcome::Rejected`.
 fn parse_rejection(body: &[u8]) -> Outcome {
     let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &body["error"];

@@ -21,7 +21,7 @@ pub(crate) struct LoadTest {
 /// The results of a load test.
 #[derive(Debug)]
 pub(crate) struct Run {
-    /// The samples, in completion order within each worker.
+    /// The measurements of all finished requests, grouped by worker and in completion order within each worker.
     pub(crate) samples: Vec<Sample>,
     /// The number of in-flight requests that were abandoned because the run was stopped.
     pub(crate) aborted: u64,

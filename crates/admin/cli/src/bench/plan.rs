@@ -17,7 +17,7 @@ const DEFAULT_MAX_TOKENS: u64 = 16;
 pub(crate) struct Plan {
     /// The pacing of request starts.
     pub(crate) pacing: Pacing,
-    /// The time after which no more requests start.
+    /// The time limit of the run (`--duration`). No new requests start after it has elapsed.
     pub(crate) duration: Option<Duration>,
     requests: Option<u64>,
     prompts: Prompts,
@@ -36,7 +36,8 @@ pub(crate) enum Pacing {
         /// The number of concurrent requests.
         concurrency: usize,
     },
-    /// Requests start on schedule, regardless of how many are in flight. A trace has its own schedule and no `per_sec`.
+    /// An open loop: requests start on schedule, regardless of how many are in flight. `per_sec` is `None` when a trace
+    /// supplies the start times.
     Open {
         /// The number of requests started per second.
         per_sec: Option<f64>,
@@ -197,7 +198,8 @@ impl Plan {
     }
 }
 
-/// Returns one round of a priority mix, spread as evenly as the weights allow (smooth weighted round robin).
+/// Returns a sequence of priorities for requests to cycle through. Each priority occurs in proportion to its weight and
+/// is spread as evenly as possible (smooth weighted round robin).
 fn interleave(mix: &PriorityMix) -> Vec<u8> {
     let divisor = mix.0.iter().fold(0, |divisor, &(_, weight)| gcd(divisor, weight)).max(1);
     let weights: Vec<i64> = mix.0.iter().map(|&(_, weight)| i64::from(weight / divisor)).collect();

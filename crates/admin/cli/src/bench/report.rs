@@ -23,7 +23,8 @@ pub(crate) struct Summary {
     pub(crate) requests: u64,
     pub(crate) ok: u64,
     pub(crate) refused: Vec<RejectionCount>,
-    /// The number of requests that were rejected by design, because they are larger than a limit can ever allow.
+    /// The number of rejected requests that were too large to ever fit within a limit, so that a retry could not
+    /// succeed.
     pub(crate) refused_too_large: u64,
     pub(crate) errors: Vec<FailureCount>,
     pub(crate) aborted: u64,
@@ -39,12 +40,13 @@ pub(crate) struct Summary {
     pub(crate) first_byte: Quantiles,
     /// The queue time that the gateway reports in `X-Tokligence-Queue-Wait-Ms`.
     pub(crate) queue_wait: Quantiles,
-    /// The delay with which the generator itself started scheduled requests in an open loop.
+    /// How much later than scheduled the load generator started its requests. Measured only in an open loop (`--rate`
+    /// or `--trace`).
     pub(crate) generator_lag: Quantiles,
     pub(crate) priorities: Vec<PriorityStats>,
 }
 
-/// The error responses with the same status and code.
+/// The number of error responses that had a given HTTP status and error code.
 #[derive(Debug, Serialize)]
 pub(crate) struct RejectionCount {
     pub(crate) status: u16,
@@ -52,7 +54,7 @@ pub(crate) struct RejectionCount {
     pub(crate) count: u64,
 }
 
-/// The requests that got no complete response for the same reason.
+/// The number of requests that failed to get a complete response for a given reason.
 #[derive(Debug, Serialize)]
 pub(crate) struct FailureCount {
     pub(crate) reason: String,

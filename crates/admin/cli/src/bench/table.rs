@@ -84,7 +84,8 @@ fn quantiles(distribution: &Quantiles) -> [String; 4] {
     [ms(distribution.p50_ms), ms(distribution.p90_ms), ms(distribution.p99_ms), ms(distribution.max_ms)]
 }
 
-/// Formats milliseconds to about the precision of the measurement, one part in a thousand.
+/// Formats a number of milliseconds with fewer decimals for larger values, because the measurements have only about
+/// three significant digits.
 fn ms(value: f64) -> String {
     match value {
         1_000.0.. => format!("{value:.0}"),

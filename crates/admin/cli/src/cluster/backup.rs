@@ -25,7 +25,8 @@ struct BackupSummary {
     term: u64,
     index: u64,
     digest: String,
-    /// The data that the backup includes in addition to the ledger.
+    /// The names of the files that the backup contains in addition to the replicated cluster state, such as settings
+    /// files and database rows.
     holds: Vec<String>,
     lacks: Vec<&'static str>,
     /// Whether the backup is encrypted with a passphrase.
@@ -87,7 +88,7 @@ impl BackupSummary {
     }
 }
 
-/// The displayed summary of a newly created cluster.
+/// The summary that is printed after a restore or a recovery has created a new cluster.
 #[derive(Debug, Serialize)]
 pub(super) struct NewClusterSummary {
     cluster_id: String,

@@ -30,7 +30,8 @@ pub(super) async fn drain(context: &Context, id: u64, undo: bool, wait: Duration
     )))
 }
 
-/// Returns whether a node holds no capacity and is not the leader. A non-member holds no capacity.
+/// Returns whether node `id` has finished draining: it has released all its reserved capacity and is not the leader. A
+/// node that is not a cluster member counts as drained.
 fn is_drained(status: &ClusterStatus, id: u64) -> bool {
     let part = status.nodes.iter().find(|node| node.id == id).map(|node| node.part.as_deref());
     status.leader_id != Some(id) && part.is_none_or(|part| matches!(part, Some("drained" | "fenced")))

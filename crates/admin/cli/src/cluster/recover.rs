@@ -11,11 +11,12 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// The maximum time that a member can take to accept a connection before it counts as gone. Mistaking a distant member for a dead one is
-/// dangerous, so this allows for a DNS lookup and lost packets.
+/// How long to wait for a member of the old cluster to accept a connection before treating it as dead. Mistaking a slow
+/// member for a dead one is dangerous, so the timeout allows for a DNS lookup and lost packets.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The surviving node's state, and the other members that respond.
+/// The recovery plan that `gateway cluster recover` shows: the state on the surviving node's disk, and which other
+/// members are still reachable.
 #[derive(Debug, Serialize)]
 struct Plan {
     node_id: u64,

@@ -53,7 +53,7 @@ struct RestoreResult {
 pub(super) struct Rows {
     /// The number of restored rows by table. Empty if nothing was restored.
     pub(super) rows: BTreeMap<String, u64>,
-    /// The reason that the rows were not restored, if they were not.
+    /// Why the rows were not restored, or `None` if they were restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     left: Option<String>,
 }
@@ -112,7 +112,8 @@ fn read(file: &Path, passphrase: Option<&str>) -> Result<Backup, Failure> {
     Backup::decode(&bytes).map_err(|error| read_failure(error.to_string()))
 }
 
-/// Restores the ledger and the nodes' setting files.
+/// Restores the replicated cluster state and the settings files from `backup` into a node's data directory, creating a
+/// new single-node cluster.
 pub(super) async fn restore_node_data(
     location: &NodeLocation,
     backup: &Backup,

@@ -22,11 +22,13 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// The maximum time from a node's start until there is a leader. A node with a million keys needs a few seconds.
+/// How long the temporary node can take to start and become the leader. A backup with a million API keys needs a few
+/// seconds.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The state of a node that was started from a backup.
+/// The report of `gateway cluster restore --try`: what a temporary node that was started from the backup contains, and
+/// how long it took to start.
 #[derive(Debug, Serialize)]
 struct Trial {
     term: u64,
@@ -95,7 +97,8 @@ fn is_enabled(rule: &Guardrail) -> bool {
     rule.modes.iter().any(|scope| scope.mode != "disabled")
 }
 
-/// Starts the node with an ordinary `gatewayd serve`, without any models, providers or webhooks.
+/// Spawns `gatewayd serve` for the temporary node, with a minimal configuration that has no models, providers or
+/// webhooks.
 fn start(dir: &Path, location: &NodeLocation, key: &str) -> std::io::Result<Child> {
     let config = dir.join("gateway.toml");
     let data = location.data_dir.display();

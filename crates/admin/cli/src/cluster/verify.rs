@@ -9,7 +9,8 @@ use admin_api::cluster::members::{self, ClusterNode, ClusterStatus, ClusterStatu
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The number of attempts, `RETRY_DELAY` apart, to get digests that were all taken at the same index.
+/// The maximum number of retries, `RETRY_DELAY` apart, to get state digests that all nodes computed at the same Raft
+/// log index. Only such digests can be compared.
 const ATTEMPTS_MAX: usize = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -29,19 +30,22 @@ pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
     health(&status)
 }
 
-/// Returns the cluster status after every node has checked each row of its ledger.
+/// Fetches the cluster status with `thorough=true`, which makes every node first verify each row in its copy of the
+/// replicated state.
 async fn fetch_verified_status(context: &Context) -> Result<Response<ClusterStatus>, Failure> {
     context.client.call(members::STATUS.with_query(&ClusterStatusQuery { thorough: true })).await
 }
 
-/// Returns whether all responding nodes took their digests at the same index.
+/// Returns whether all responding nodes computed their state digests at the same Raft log index, so that the digests
+/// can be compared.
 fn is_comparable(nodes: &[ClusterNode]) -> bool {
     let mut indexes = nodes.iter().filter_map(|node| node.digest_index);
     let first = indexes.next();
     indexes.all(|index| Some(index) == first)
 }
 
-/// Describes any inconsistency, the affected nodes and the fix.
+/// Returns an error message if a node's state is corrupt, differs from the other nodes' state or cannot be compared.
+/// The message names the affected nodes and the fix. Returns `None` if all nodes agree.
 fn difference(nodes: &[ClusterNode]) -> Option<String> {
     const REPLACE_ADVICE: &str = "fence it, remove it from the cluster, and add a new node";
     let damaged: Vec<String> = nodes.iter().filter(|node| node.damaged).map(|node| node.id.to_string()).collect();

@@ -2,8 +2,8 @@
 
 use admin_api::cluster::members::ClusterNode;
 
-/// The clock offset above which a node is unhealthy. Receivers of signed messages, including `quotas.alert_url`,
-/// commonly reject messages that are five minutes old.
+/// The clock offset, in milliseconds, above which a node is reported as unhealthy. Receivers of signed messages, such
+/// as the webhook at `quotas.alert_url`, commonly reject timestamps that are five minutes off.
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 
 /// Returns whether a node's clock offset is large enough to affect other systems.
@@ -11,7 +11,8 @@ pub(super) fn has_large_clock_skew(node: &ClusterNode) -> bool {
     node.clock_ahead_ms.is_some_and(|ahead| ahead.unsigned_abs() > CLOCK_SKEW_MS_MAX)
 }
 
-/// Returns one line per warning, or an empty string if there are none.
+/// Returns the warnings about all nodes, such as expiring certificates and clock skew, one per line. Returns an empty
+/// string if there are none.
 pub(in super::super) fn notes(nodes: &[ClusterNode]) -> String {
     nodes.iter().flat_map(node_warnings).collect::<Vec<_>>().join("\n")
 }
@@ -44,7 +45,8 @@ fn node_warnings(node: &ClusterNode) -> Vec<String> {
     notes
 }
 
-/// Rounds to the second, or to the minute from one hour on, so that every node reports the same offset.
+/// Formats a clock offset of `ms` milliseconds, rounded to seconds, or to minutes if it is an hour or more. Rounding
+/// hides measurement noise, so that every node reports the same offset.
 fn duration(ms: u64) -> String {
     let unit_ms = if ms < 3_600_000 { 1_000 } else { 60_000 };
     base::format::duration((ms.saturating_add(unit_ms / 2) / unit_ms * unit_ms).saturating_mul(1_000))

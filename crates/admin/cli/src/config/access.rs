@@ -18,11 +18,12 @@ enum Type {
     Text,
     /// A number, cleared with `0`.
     Count,
-    /// A number for which 0 is a value. It is cleared with `""`, because TOML has no null.
+    /// A number for which 0 is a valid value, such as a priority. It is cleared with `""`, because TOML has no null.
     Level,
 }
 
-/// Each setting's name in the admin API, its type, and the sections that have it. One row adds a setting to export, diff and apply.
+/// The access settings that `gateway config export`, `diff` and `apply` support. Each entry is the setting's name in
+/// the admin API, its type, and the file sections in which it can appear.
 const SETTINGS: &[(&str, Type, &[ConfigSection])] = &[
     ("regions", Type::List, &[ConfigSection::Teams]),
     ("member_models", Type::List, &[ConfigSection::Teams]),
@@ -33,7 +34,8 @@ const SETTINGS: &[(&str, Type, &[ConfigSection])] = &[
     ("tag", Type::Text, &[ConfigSection::Teams]),
 ];
 
-/// Returns the name and the empty value of each access setting of a section.
+/// Returns the access settings of the file section `part`, each as its name and the empty value that clears it, such as
+/// `[]`.
 fn settings(part: ConfigSection) -> impl Iterator<Item = (&'static str, Value)> {
     SETTINGS.iter().filter(move |(.., parts)| parts.contains(&part)).map(|(name, kind, _)| {
         let empty = match kind {
@@ -45,21 +47,24 @@ fn settings(part: ConfigSection) -> impl Iterator<Item = (&'static str, Value)> 
     })
 }
 
-/// Returns the access settings that have a value in a key, team or profile.
+/// Extracts the non-empty access settings, such as `allowed_ips`, from the admin API representation of a key, team or
+/// profile.
 pub(super) fn from_row(part: ConfigSection, row: &impl Serialize) -> Table {
     let row = json!(row);
     let set = settings(part).filter(|(name, empty)| !row[*name].is_null() && row[*name] != *empty);
     set.map(|(name, _)| (name.to_owned(), row[name].clone())).collect()
 }
 
-/// Adds the empty value of each unset setting, so that a later `config diff` notices when one is set.
+/// Adds an explicit empty value to `table` for each access setting that it lacks. Omitted access settings are not
+/// compared, so without this, a later `config diff` would miss a setting that was added in the cluster.
 pub(super) fn add_empty_values(part: ConfigSection, table: &mut Table) {
     for (name, empty) in settings(part) {
         table.entry(name).or_insert(empty);
     }
 }
 
-/// Returns the entry that results from applying `wanted`: omitted settings keep their `current` value, and empty ones are unset.
+/// Returns `wanted`, an entry from the file, with its access settings resolved: an omitted setting keeps its value from
+/// `current`, and a setting with an empty value is removed.
 pub(super) fn resolve(part: ConfigSection, wanted: &Table, current: Option<&Table>) -> Table {
     let mut resolved = wanted.clone();
     for (name, empty) in settings(part) {

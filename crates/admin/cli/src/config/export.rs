@@ -71,7 +71,8 @@ async fn fetch_profiles(client: &Client) -> Result<Entries, Failure> {
     Ok(tables.filter(|(_, table)| !table.is_empty()).collect())
 }
 
-/// The parts of the limits of keys, users and teams that are not their own settings.
+/// The profiles and temporary quota increases that contribute to the limits of keys, users and teams. An export
+/// subtracts them, so that each entry shows only its own settings.
 struct InheritedLimits {
     profiles: Entries,
     increases: Vec<QuotaIncrease>,
@@ -84,7 +85,8 @@ impl InheritedLimits {
         Ok(Self { profiles, increases })
     }
 
-    /// Removes temporary quota increases, which expire automatically, and the values that come from a profile.
+    /// Returns `table`, the limits of the key, user or team `id`, without its temporary quota increases (which expire
+    /// automatically) and without the values that it inherits from its profile.
     fn subtract(&self, id: &str, mut table: JsonObject) -> JsonObject {
         for increase in &self.increases {
             let is_own = increase.scope.split_once(':').is_some_and(|(_, scope_id)| scope_id == id);
@@ -175,7 +177,8 @@ fn schedule_table(schedule: &Schedule) -> JsonObject {
     ])
 }
 
-/// Like provider API keys, word lists are not exported. They stay attached to their rule.
+/// Converts a guardrail rule to its entry in the exported file. Word lists are treated as secrets and omitted, and
+/// applying the file leaves a rule's word list unchanged.
 fn guardrail_table(rule: &Guardrail) -> JsonObject {
     let allowlists = rule.allow_for.iter().map(|list| (list.scope.r#for.clone(), json!(list.allow)));
     let mut table = set_fields([

@@ -20,7 +20,8 @@ pub(super) const NOT_INCLUDED: [&str; 8] = [
     "guardrail word lists, external guardrail services, coding agents, trusted tools and the `unreadable` setting",
 ];
 
-/// The start of the comment for each omitted provider API key. A JSON string with `MODEL` or `MODEL@TARGET` follows.
+/// The prefix of the comment line that an export writes for each omitted provider API key. It is followed by `MODEL` or
+/// `MODEL@TARGET` as a JSON string.
 const OMITTED_KEY: &str = "# Omitted provider API key: ";
 
 /// A limit of a model or a target, formatted for display.
@@ -32,12 +33,14 @@ pub(super) struct ActiveLimit {
     source: String,
 }
 
-/// Returns the request for the added models, along with the list of API keys that the response omits.
+/// Builds the admin API request that exports the models added at runtime, and that also lists which provider API keys
+/// the export omits.
 pub(super) fn request() -> Request<ConfigExport> {
     config::EXPORT.with_query(&ExportConfigQuery { omitted_keys: true })
 }
 
-/// Returns the comment lines for the response to [`request`] and for the limits in effect.
+/// Returns the TOML comment lines at the top of an export. They list the settings and provider API keys that are not
+/// included, and the model limits in effect.
 pub(super) fn comments(config: &ConfigExport, limits: &[ActiveLimit]) -> String {
     let settings = NOT_INCLUDED.iter().map(|setting| format!("#   - {setting}\n"));
     let keys = config.omitted_keys.iter().flatten().map(|owner| format!("{OMITTED_KEY}{}\n", json!(owner)));
@@ -47,7 +50,8 @@ pub(super) fn comments(config: &ConfigExport, limits: &[ActiveLimit]) -> String 
     std::iter::once("# Not included:\n".to_owned()).chain(settings).chain(keys).chain(limits).collect()
 }
 
-/// Returns each limit in effect with its source, including the limits of models that the export omits.
+/// Returns one display row for each limit in effect on `models`, with its value and where it was set. This includes
+/// models that are not part of the export.
 pub(super) fn limits_in_effect(models: &[ModelLimits]) -> Vec<ActiveLimit> {
     let limits = models.iter().flat_map(|limits| {
         let rows = pool::describe_limits(limits).into_iter();
@@ -56,7 +60,8 @@ pub(super) fn limits_in_effect(models: &[ModelLimits]) -> Vec<ActiveLimit> {
     limits.collect()
 }
 
-/// Returns the models and targets whose API key was omitted from `file`, and that have no key in the cluster's `config` either.
+/// Returns the models and targets that still need a provider API key after an exported `file` has been applied: the
+/// export omitted their key, and the cluster's `config` has none for them.
 pub(super) fn missing_keys(file: &str, config: &ConfigExport) -> Vec<String> {
     let omitted = file.lines().filter_map(|line| serde_json::from_str::<String>(line.strip_prefix(OMITTED_KEY)?).ok());
     // A key that refers to `[secrets]` is visible in the table.

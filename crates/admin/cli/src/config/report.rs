@@ -12,7 +12,8 @@ pub(super) struct ChangeReport {
     version: u64,
     dry_run: bool,
     changes: Vec<ReportedChange>,
-    /// The models and targets that need a provider API key, if they were looked up.
+    /// The models and targets that have no provider API key because the export omitted it. `None` if this was not
+    /// checked, e.g. in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing_keys: Option<Vec<String>>,
 }

@@ -5,7 +5,7 @@ use super::access;
 use admin_api::JsonObject;
 use std::collections::BTreeMap;
 
-/// A section of the file.
+/// A section of the TOML file that `gateway config export` writes, other than models and aliases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConfigSection {
     Profiles,
@@ -18,13 +18,14 @@ pub(super) enum ConfigSection {
     Firewall,
 }
 
-/// The only entry of the section `builtin_prices`.
+/// The name of the only entry in the `builtin_prices` section of an exported file.
 pub(super) const BUILTIN_ENTRY: &str = "list";
 
 /// The entries of a section, by name.
 pub(super) type Entries = BTreeMap<String, JsonObject>;
 
-/// A change to one entry. A `before` or `after` value of `None` means that the entry does not exist.
+/// A change to one entry of a configuration section, such as a team or a profile. `before` is `None` if the entry is
+/// created, and `after` is `None` if it is deleted.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) section: ConfigSection,
@@ -68,7 +69,8 @@ impl ConfigSection {
         matches!(self, Self::Profiles | Self::TimeRules | Self::Firewall)
     }
 
-    /// Returns the changes that applying a file would make. `wanted` is `None` if the file lacks this section.
+    /// Returns the changes that turn this section's current entries (`now`) into the file's entries (`wanted`). If the
+    /// file lacks this section, `wanted` is `None` and nothing changes.
     pub(super) fn changes(self, now: &Entries, wanted: Option<&Entries>) -> Vec<Change> {
         let Some(wanted) = wanted else { return Vec::new() };
         let change = |name: &String, before: Option<&JsonObject>, after: Option<&JsonObject>| Change {
@@ -93,7 +95,8 @@ impl ConfigSection {
 }
 
 impl Change {
-    /// Returns whether this change deletes a profile. The profile must no longer be in use by then.
+    /// Returns whether this change deletes a profile. Such changes must be applied last, because a profile cannot be
+    /// deleted while it is in use.
     pub(super) fn deletes_profile(&self) -> bool {
         self.section == ConfigSection::Profiles && self.after.is_none()
     }

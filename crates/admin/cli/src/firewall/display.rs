@@ -69,7 +69,8 @@ pub(super) fn render_global_settings(list: &GuardrailList) -> String {
     lines.join("\n")
 }
 
-/// Describes the latency and the scan limit of a rule that calls `tokligence-names`.
+/// For a rule that uses the name detection service (`tokligence-names`), describes the latency that it adds and how
+/// much text it scans per request. Returns `None` for other rules.
 fn name_service_overhead(rule: &Guardrail) -> Option<String> {
     let name = text_cell(&*rule.name);
     let service = rule.service.as_ref()?;

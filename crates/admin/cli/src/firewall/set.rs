@@ -190,7 +190,8 @@ async fn set(context: &Context, rule: &str, mut body: SetGuardrailRequest) -> Re
     context.client.call(changes::SET.with_body(&body).at(rule)).await
 }
 
-/// Returns whether a rule is unchanged since the change to it was prepared.
+/// Returns whether the guardrail rule `name` is the same in `before` and `now`, so that a change that lost to a
+/// concurrent update can safely be retried. Always true for `all`.
 fn is_unchanged(name: &str, before: &GuardrailList, now: &GuardrailList) -> bool {
     let [before, now] = [before, now].map(|list| list.rules.iter().find(|rule| rule.name == name));
     name == ALL_RULES || before == now

@@ -4,7 +4,8 @@ use super::super::failure::Failure;
 use super::super::sheet;
 use std::path::Path;
 
-/// The recognized column headers. Any other first line is treated as a word.
+/// The words that are recognized as a column header and skipped if they are the first line of a word list. Any other
+/// first line is part of the list.
 const COLUMN_HEADERS: [&str; 13] = [
     "word", "words", "term", "terms", "phrase", "phrases", "keyword", "keywords", "name", "names", "value", "values",
     "text",

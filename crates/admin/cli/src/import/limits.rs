@@ -15,7 +15,8 @@ pub(super) enum BudgetPeriod {
 }
 
 impl BudgetPeriod {
-    /// Returns the period for a LiteLLM `budget_duration`, with a note if the match is inexact.
+    /// Converts a LiteLLM `budget_duration` such as `30d` to a budget period. Also returns a note for the import report
+    /// if no period matches the duration exactly.
     pub(super) fn parse(duration: Option<&str>) -> (Self, Option<&'static str>) {
         let Some(duration) = duration.filter(|text| !text.is_empty()) else { return (Self::Lifetime, None) };
         let (number, unit) =
@@ -33,7 +34,7 @@ impl BudgetPeriod {
         }
     }
 
-    /// Returns the name of the period's budget in the admin API.
+    /// Returns the name of the admin API field that contains the budget for this period, e.g. `budget_day_nano_usd`.
     pub(super) fn budget_name(self) -> &'static str {
         match self {
             Self::Hour => "budget_hour_nano_usd",
@@ -44,7 +45,7 @@ impl BudgetPeriod {
         }
     }
 
-    /// Sets the period's budget to an amount in dollars.
+    /// Sets the budget for this period in `limits` to `usd` US dollars.
     pub(super) fn set_budget(self, limits: &mut LimitsUpdate, usd: f64) {
         let budget = match self {
             Self::Hour => &mut limits.budget_hour_nano_usd,
@@ -62,7 +63,8 @@ pub(super) fn to_nano_usd(usd: f64) -> u64 {
     ((usd * 1e9).round() as u64).max(1)
 }
 
-/// Imports the limit columns that all LiteLLM tables have in common. Limits that the row lacks keep their values.
+/// Copies the rate limits and budget of a LiteLLM database row into `limits`, using the columns that all LiteLLM tables
+/// share. Limits that the row does not set stay unchanged.
 pub(super) fn read(row: &Value, limits: &mut LimitsUpdate, subject: &str, report: &mut ImportReport) {
     let mut read_column = |column: &str, name: &str| {
         row[column].as_u64().filter(|limit| *limit > 0).inspect(|_| report.add_exact(subject, column, name))
@@ -85,7 +87,7 @@ pub(super) fn read(row: &Value, limits: &mut LimitsUpdate, subject: &str, report
     }
 }
 
-/// Returns the numeric limit with this name, if it is set.
+/// Returns the value of the numeric limit `name` (e.g. `rpm`) in `limits`, if it is set.
 pub(super) fn get(limits: &LimitsUpdate, name: &str) -> Option<u64> {
     limits.entries().into_iter().find(|(entry, ..)| *entry == name).and_then(|(_, value, _)| value)
 }

@@ -8,7 +8,8 @@ use admin_api::spend::prices::PriceInput;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// The deployment settings that configure LiteLLM's own behavior.
+/// The `litellm_params` keys that only configure LiteLLM's own behavior, such as retries, and are therefore not
+/// imported as settings.
 const LITELLM_ONLY_PARAMS: [&str; 11] = [
     "max_retries",
     "num_retries",
@@ -23,15 +24,16 @@ const LITELLM_ONLY_PARAMS: [&str; 11] = [
     "order",
 ];
 
-/// The imported models and their related settings.
+/// The models imported from LiteLLM, with their aliases, prices and access groups.
 #[derive(Debug, Default)]
 pub(super) struct Models {
-    /// The `provider.local` tables, by model name.
+    /// The gateway configuration of each model (its `[provider.local.NAME]` table), by model name.
     pub(super) tables: BTreeMap<String, Map<String, Value>>,
     pub(super) aliases: BTreeMap<String, String>,
-    /// The proxy's custom prices, by model name.
+    /// The custom prices configured in LiteLLM, by model name.
     pub(super) prices: BTreeMap<String, PriceInput>,
-    /// The models in each access group. A key can list a group in place of its models.
+    /// The model names in each LiteLLM access group, by group name. An API key's list of allowed models can contain
+    /// group names as well as model names.
     pub(super) groups: BTreeMap<String, Vec<String>>,
 }
 
@@ -88,7 +90,8 @@ impl Models {
         models
     }
 
-    /// Expands a key's LiteLLM model list into the model names that it can use. An empty list allows all models.
+    /// Returns a LiteLLM list of allowed models with each access group replaced by the models in that group. An empty
+    /// list allows all models.
     pub(super) fn expand_allowed(&self, named: &[String]) -> Vec<String> {
         let mut allowed = Vec::new();
         for name in named {
@@ -213,7 +216,7 @@ impl Models {
     }
 }
 
-/// Returns all deployments from the proxy's file and admin UI, grouped by model.
+/// Returns all deployments defined in LiteLLM's configuration file or through its admin UI, grouped by model name.
 fn deployments(source: &Source, report: &mut ImportReport) -> BTreeMap<String, Vec<Deployment>> {
     let mut all: BTreeMap<String, Vec<Deployment>> = BTreeMap::new();
     let table = |value: &Value| value.as_object().cloned().unwrap_or_default();
@@ -249,7 +252,8 @@ fn deployments(source: &Source, report: &mut ImportReport) -> BTreeMap<String, V
     all
 }
 
-/// Decrypts the strings of a table from the proxy's database. Returns `None` if any of them cannot be decrypted.
+/// Returns a copy of a JSON object from LiteLLM's database with its string values decrypted, or `None` if any of them
+/// cannot be decrypted.
 fn decrypt_table(source: &Source, table: &Value) -> Option<Map<String, Value>> {
     let decrypted = table.as_object().into_iter().flatten().map(|(key, value)| match value.as_str() {
         Some(text) => Some((key.clone(), source.decrypt(text)?.into())),
@@ -258,7 +262,9 @@ fn decrypt_table(source: &Source, table: &Value) -> Option<Map<String, Value>> {
     decrypted.collect()
 }
 
-/// Returns a deployment's parameters merged with its named credential, which takes precedence, and the router's defaults.
+/// Returns a deployment's `litellm_params` with shared settings applied. The credential named by
+/// `litellm_credential_name` overrides the deployment's values, and the router's defaults supply a missing `api_base`
+/// or `api_key`.
 fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<String, Value>, SkipReason> {
     let mut params = deployment.params.clone();
     let name = params.get("litellm_credential_name").and_then(Value::as_str);
@@ -291,7 +297,8 @@ fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<Stri
     Ok(params)
 }
 
-/// Converts a deployment to a target. Returns `None` if it cannot be imported.
+/// Converts a LiteLLM deployment to the settings of a gateway target (a provider endpoint and its credentials). If the
+/// deployment cannot be imported, adds the reason to `report` and returns `None`.
 fn target(
     source: &Source,
     deployment: &Deployment,
@@ -401,7 +408,7 @@ fn import_limits(
     }
 }
 
-/// Reports the proxy-wide settings.
+/// Adds a note to `report` for each known proxy-wide LiteLLM setting that is in use. These settings are not imported.
 fn settings(source: &Source, report: &mut ImportReport) {
     for (section, field, note) in [
         (

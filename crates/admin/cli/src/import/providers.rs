@@ -12,13 +12,13 @@ use serde_json::{Map, Value};
 
 /// A LiteLLM provider that the gateway can call.
 pub(super) struct Provider {
-    /// The prefix of its models in LiteLLM.
+    /// The provider's name in LiteLLM, which prefixes its model names, e.g. `openai` in `openai/gpt-5`.
     pub(super) name: &'static str,
-    /// Its public base URL; empty if it has none.
+    /// The base URL of the provider's public API, or an empty string if the provider has none.
     public_url: &'static str,
-    /// The variables that replace the public URL, in order of precedence.
+    /// The environment variables that override the provider's public URL, in order of precedence.
     url_variables: &'static [&'static str],
-    /// The variables that contain its API key, in order of precedence.
+    /// The environment variables that can contain the provider API key, in order of precedence.
     key_variables: &'static [&'static str],
 }
 
@@ -75,7 +75,8 @@ static PROVIDERS: [Provider; 24] = [
     provider("litellm_proxy", "", &["LITELLM_PROXY_API_BASE"], &["LITELLM_PROXY_API_KEY"]),
 ];
 
-/// The providers for which `litellm_settings.api_base` and `litellm_settings.api_key` apply, ahead of their variables.
+/// The providers for which LiteLLM's global `litellm_settings.api_base` and `litellm_settings.api_key` apply. These
+/// settings take precedence over the provider's environment variables.
 const USE_GLOBAL_SETTINGS: [&str; 8] =
     ["openai", "custom_openai", "anthropic", "gemini", "azure", "openrouter", "ollama", "ollama_chat"];
 
@@ -107,7 +108,8 @@ pub(super) struct Destination {
     /// The upstream model name.
     pub(super) model: String,
     pub(super) url: String,
-    /// An explanation of the URL, unless the deployment specifies it.
+    /// A note for the import report that explains where the base URL came from. `None` if the deployment specifies its
+    /// own URL.
     pub(super) note: Option<String>,
 }
 
@@ -121,7 +123,8 @@ fn skip_reason(field: &'static str, reason: String) -> SkipReason {
     SkipReason { field, reason }
 }
 
-/// Resolves the `litellm_params` of a deployment of the model `label`.
+/// Determines the provider, upstream model name and base URL from a deployment's `litellm_params`. `label` is the
+/// model's client-facing name, used in error messages.
 pub(super) fn destination(
     source: &Source,
     params: &Map<String, Value>,
@@ -152,7 +155,8 @@ pub(super) fn destination(
     Ok(Destination { provider, model: model.to_owned(), url, note })
 }
 
-/// Reads a text field. A field that is present must have a readable value.
+/// Reads the string `field` from `table`, resolving any reference to an environment variable. Returns `None` if the
+/// field is absent, and an error if it is empty, is not a string or refers to an unset variable.
 fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Result<Option<String>, SkipReason> {
     let Some(value) = table.get(field).filter(|value| !value.is_null()) else { return Ok(None) };
     match source.resolve(value) {
@@ -164,7 +168,8 @@ fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Res
     }
 }
 
-/// Reads a switch that a deployment, `litellm_settings` or a variable can turn on.
+/// Returns whether a boolean LiteLLM option is turned on, either as `field` in the deployment's `params` or in
+/// `litellm_settings`, or through the environment variable `variable`.
 fn is_enabled(source: &Source, params: &Map<String, Value>, field: &str, variable: &str) -> bool {
     [params, &source.section("litellm_settings")].iter().any(|table| table.get(field) == Some(&Value::Bool(true)))
         || is_true(source, variable)
@@ -174,7 +179,8 @@ fn is_true(source: &Source, variable: &str) -> bool {
     source.variable(variable).ok().flatten().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Returns the provider of a model name without a prefix.
+/// Infers the LiteLLM provider from a model name that has no `provider/` prefix. `has_url` is whether the deployment
+/// specifies its own base URL.
 fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, SkipReason> {
     let is_openai = OPENAI_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss");
     match model {
@@ -214,7 +220,8 @@ impl Provider {
         if matches!(self.name, "anthropic" | "gemini") { self.name } else { "openai" }
     }
 
-    /// Returns the API key for a deployment that has none; empty if there is no such key.
+    /// Returns the provider API key for a deployment that specifies none, taken from LiteLLM's global settings or the
+    /// provider's environment variables. Returns an empty string if neither has a key.
     ///
     /// # Errors
     /// Returns the name of a variable that the source refers to but that is not set here.

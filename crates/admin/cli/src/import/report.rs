@@ -24,18 +24,20 @@ impl ImportStatus {
     }
 }
 
-/// The import outcome of one field.
+/// The result of importing one LiteLLM setting: whether it was imported exactly, imported approximately, left for
+/// manual work or skipped.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct FieldOutcome {
     fate: ImportStatus,
-    /// The owner of the field, e.g. `key support-bot`.
+    /// The LiteLLM object that the setting belongs to, e.g. `key support-bot`.
     of: String,
     field: String,
-    /// The gateway's equivalent of the field, or the action to take.
+    /// The gateway setting that replaces the LiteLLM setting, or a note that explains the difference or the action to
+    /// take.
     here: String,
 }
 
-/// The import outcomes of all fields.
+/// The report of a LiteLLM import, which records how each setting was handled.
 #[derive(Debug, Default, Serialize)]
 #[serde(transparent)]
 pub(super) struct ImportReport(Vec<FieldOutcome>);
@@ -61,8 +63,8 @@ impl ImportReport {
         self.add(ImportStatus::LeftOut, subject, field, note);
     }
 
-    /// Formats a table of the fields that were not imported exactly, and counts those that were. Identical outcomes
-    /// share one row.
+    /// Formats the report as a table of the settings that were not imported exactly, followed by the number of settings
+    /// with each status. Identical outcomes share one row.
     pub(super) fn render(&self) -> String {
         let count = |status| self.0.iter().filter(|one| one.fate == status).count();
         let mut others: Vec<&FieldOutcome> = self.0.iter().filter(|one| one.fate != ImportStatus::Exact).collect();

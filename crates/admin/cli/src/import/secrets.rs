@@ -20,7 +20,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The encryption key of a proxy.
+/// The key with which a LiteLLM proxy encrypts the secrets in its database.
 pub(super) struct SaltKey([u8; 32]);
 
 impl std::fmt::Debug for SaltKey {
@@ -30,7 +30,8 @@ impl std::fmt::Debug for SaltKey {
 }
 
 impl SaltKey {
-    /// Derives the encryption key from the salt key, or from the master key if the proxy has no salt key.
+    /// Derives the encryption key by hashing `secret`, which is LiteLLM's salt key, or its master key if it has no salt
+    /// key.
     pub(super) fn from_secret(secret: &str) -> Self {
         Self(Sha256::digest(secret).into())
     }

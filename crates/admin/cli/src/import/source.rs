@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The tables that are relevant to access control. LiteLLM has about eighty others.
+/// The tables that the import reads from LiteLLM's database, mainly those related to access control. LiteLLM has about
+/// eighty others.
 const TABLES: [&str; 14] = [
     "LiteLLM_VerificationToken",
     "LiteLLM_DeprecatedVerificationToken",
@@ -31,13 +32,13 @@ const TABLES: [&str; 14] = [
 /// The prefix of a value that refers to an environment variable.
 const ENV_PREFIX: &str = "os.environ/";
 
-/// The data of a LiteLLM proxy.
+/// The configuration file and database contents of the LiteLLM proxy that is being imported.
 #[derive(Debug, Default)]
 pub(super) struct Source {
     /// The contents of the proxy's configuration file.
     pub(super) file: Map<String, Value>,
     tables: BTreeMap<&'static str, Vec<Value>>,
-    /// The variables in the proxy's database. A value is `None` if it cannot be decrypted.
+    /// The environment variables stored in LiteLLM's database, by name. A value is `None` if it cannot be decrypted.
     variables: BTreeMap<String, Option<String>>,
     salt: Option<SaltKey>,
 }
@@ -70,12 +71,14 @@ impl Source {
         Ok(Self { file, ..Self::default() })
     }
 
-    /// Returns the database URL from the file, if it is set and can be resolved.
+    /// Returns `general_settings.database_url` from LiteLLM's configuration file, or `None` if the section is missing
+    /// or the URL refers to an unset environment variable.
     pub(super) fn database(&self) -> Option<String> {
         self.resolve(&self.file.get("general_settings")?["database_url"]).ok()
     }
 
-    /// Reads the database. `secret` is the salt key, and defaults to the master key.
+    /// Loads the tables of LiteLLM's database at `url`. `secret` is LiteLLM's salt key, which decrypts the stored
+    /// secrets, and defaults to the master key in the configuration file.
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
         let read = store::db::read_tables(url, &TABLES).await;
         self.tables = read.map_err(|error| {
@@ -101,13 +104,14 @@ impl Source {
         self.tables.get(table).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Returns the settings that were made in the proxy's admin UI.
+    /// Returns the configuration section `name` as it was saved in the database through LiteLLM's admin UI.
     pub(super) fn config(&self, name: &str) -> Option<&Map<String, Value>> {
         let row = self.rows("LiteLLM_Config").iter().find(|row| row["param_name"] == name)?;
         row["param_value"].as_object()
     }
 
-    /// Returns a section of the file merged with the admin UI's settings. The file takes precedence.
+    /// Returns the section `name` of LiteLLM's configuration file, merged with the settings saved through its admin UI.
+    /// The file takes precedence.
     pub(super) fn section(&self, name: &str) -> Map<String, Value> {
         let mut section = self.config(name).cloned().unwrap_or_default();
         section.extend(self.file.get(name).and_then(Value::as_object).cloned().unwrap_or_default());
@@ -135,7 +139,8 @@ impl Source {
         self.variable(name)?.ok_or_else(|| name.to_owned())
     }
 
-    /// Returns a variable as the proxy sees it: `environment_variables` replaces the environment.
+    /// Returns the value that the environment variable `name` has for LiteLLM. The `environment_variables` settings in
+    /// LiteLLM's configuration file and database take precedence over this process's environment.
     ///
     /// # Errors
     /// Returns the name of the variable to set here, if the source defines a value that cannot be read.
@@ -194,8 +199,8 @@ fn json(yaml: Yaml) -> Result<Value, &'static str> {
     })
 }
 
-/// Applies a mapping's merge key. The mapping's own keys take precedence, followed by the merged mappings in order.
-/// Source: <https://yaml.org/type/merge.html>.
+/// Replaces the YAML merge key `<<` in `table` with the entries of the mappings that it refers to. The table's own keys
+/// take precedence, followed by the merged mappings in order. Source: <https://yaml.org/type/merge.html>.
 fn apply_merge_key(mut table: Map<String, Value>) -> Result<Map<String, Value>, &'static str> {
     let sources = match table.remove("<<") {
         None => Vec::new(),

@@ -10,21 +10,21 @@ use admin_api::{LimitsUpdate, Patch};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The rows that are not real users: the proxy-wide budget and the master key.
+/// The IDs in LiteLLM's user table that are not real users. They represent the proxy-wide budget and the master key.
 const PSEUDO_USERS: [&str; 2] = ["litellm-proxy-budget", "default_user_id"];
-/// The team that owns the sessions of the proxy's admin UI.
+/// The ID of the internal team that owns the session keys of LiteLLM's admin UI. These keys are not imported.
 const DASHBOARD_TEAM: &str = "litellm-dashboard";
 const NAME_CHARS_MAX: usize = 64;
 
-/// The teams, users and keys of the proxy.
+/// The teams, users and API keys read from LiteLLM, converted to the gateway's format.
 #[derive(Debug, Default)]
 pub(super) struct Tenants {
     pub(super) teams: Vec<SyncTeam>,
     pub(super) users: Vec<SyncUser>,
     pub(super) keys: Vec<SyncKey>,
-    /// The shared limits, by profile name.
+    /// The limit profiles to create, by name. Each one comes from a named LiteLLM budget that API keys share.
     pub(super) profiles: BTreeMap<String, LimitsUpdate>,
-    /// The spend against each budget.
+    /// The amount that LiteLLM has already recorded as spent from each imported budget.
     pub(super) spend: Vec<ExternalSpend>,
 }
 
@@ -55,7 +55,8 @@ impl Tenants {
         tenants
     }
 
-    /// Imports the teams and their model aliases. Returns each team's allowed models, which the key import needs.
+    /// Imports LiteLLM's teams and their model aliases. Returns the allowed models by team ID, so that they can be
+    /// copied to each team's API keys.
     fn read_teams<'a>(
         &mut self,
         source: &'a Source,
@@ -308,7 +309,8 @@ impl Tenants {
         }
     }
 
-    /// Imports a key's budgets for multiple periods.
+    /// Imports an API key's `budget_limits`, LiteLLM's list of budgets with different reset periods, and the amount
+    /// already spent from each budget.
     fn windows(
         &mut self,
         source: &Source,
@@ -344,7 +346,8 @@ impl Tenants {
         }
     }
 
-    /// Records the spend against a row's budget.
+    /// Adds the amount spent from the budget of a LiteLLM team, user or key `row` to `self.spend`. `scope` identifies
+    /// the budget's owner in the gateway, e.g. `team:search`.
     fn spend(&mut self, row: &Value, scope: &str, budgets: &LimitsUpdate) {
         let quota = BudgetPeriod::parse(row["budget_duration"].as_str()).0.budget_name();
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
@@ -359,7 +362,8 @@ impl Tenants {
     }
 }
 
-/// Assigns a user to their first team, unless they have personal keys.
+/// Assigns a user to the first of their LiteLLM teams. A user who has API keys outside any team stays unassigned,
+/// because the team's limits would otherwise apply to those keys.
 fn assign_team(
     source: &Source,
     id: &str,

@@ -8,7 +8,8 @@ const VALUES_MAX: usize = 1_000_000;
 const BYTES_MAX: usize = 64 << 20;
 const DEPTH_MAX: usize = 128;
 
-/// The size of a value with its aliases expanded, or of all files of one import.
+/// The size of YAML data after its aliases are expanded. Used both for a single value and for the total of all files in
+/// an import.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ExpandedSize {
     values: usize,
@@ -17,7 +18,7 @@ pub(super) struct ExpandedSize {
 }
 
 impl ExpandedSize {
-    /// Adds a file to this total.
+    /// Adds the expanded size of the YAML file `text` to this total, and checks the total against the size limits.
     ///
     /// # Errors
     /// Describes the syntax error or the exceeded limit, with its line.

@@ -14,7 +14,7 @@ pub(crate) struct NewName {
 }
 
 impl NewName {
-    /// Returns the name, whichever way it was given.
+    /// Returns the name from the positional argument or from the legacy `--name` option.
     pub(crate) fn as_str(&self) -> &str {
         self.name.as_deref().or(self.name_option.as_deref()).unwrap_or_default()
     }

@@ -139,7 +139,7 @@ struct EndUserArgs {
     people_profile: Option<String>,
 }
 
-/// A key's named class.
+/// The service tier of an API key, which determines its default priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Tier {
     Internal,
@@ -159,10 +159,10 @@ impl From<Tier> for keys::Tier {
     }
 }
 
-/// The expiration of a key, with one variant per request field.
+/// The parsed `--expires` option of an API key: a duration or a date. Each variant maps to a separate admin API field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Expiry {
-    /// The key expires after this many seconds, or never.
+    /// The key expires after this many seconds. `None` means that it never expires.
     In(Option<u64>),
     /// The key expires on this date.
     On(String),
@@ -185,7 +185,7 @@ impl FromStr for Expiry {
     }
 }
 
-/// Returns the request fields `expires_in_s` and `expires_on`.
+/// Converts the `--expires` option to the admin API fields `(expires_in_s, expires_on)`.
 fn expiry_fields(expiry: Option<Expiry>) -> (Patch<u64>, Option<String>) {
     match expiry {
         None => (Patch::Keep, None),
@@ -194,7 +194,8 @@ fn expiry_fields(expiry: Option<Expiry>) -> (Patch<u64>, Option<String>) {
     }
 }
 
-/// Returns the request field for a list option, in which `none` removes the restriction.
+/// Converts a list option such as `--models` to an admin API field. `none` removes the restriction, and an empty list
+/// leaves the setting unchanged.
 fn list_field(names: Vec<String>) -> Patch<Vec<String>> {
     match names.as_slice() {
         [] => Patch::Keep,

@@ -57,7 +57,8 @@ fn origin_label(origin: &str) -> String {
     .to_owned()
 }
 
-/// Converts the limits of a model or a target to the form that `gateway model limits` displays.
+/// Converts the `capacity` of a model or target to `ModelLimits`, so that it can be displayed by the code for `gateway
+/// model limits`.
 fn named_limits(name: String, capacity: &ModelCapacity) -> ModelLimits {
     let ModelCapacity { limits, sources, set_by } = capacity.clone();
     ModelLimits {
@@ -88,7 +89,8 @@ pub(super) fn render_model(details: &ModelDetails, extra: Vec<[String; 2]>) -> S
     parts.join("\n\n")
 }
 
-/// Returns one row for each setting in a table of the configuration file, and one row for each of its targets.
+/// Returns a `[name, value]` table row for each of a model's settings. The `targets` list is expanded to one row per
+/// target.
 fn setting_rows(settings: &JsonObject) -> Vec<[String; 2]> {
     let mut rows = Vec::new();
     for (key, value) in settings {
@@ -104,13 +106,15 @@ fn setting_rows(settings: &JsonObject) -> Vec<[String; 2]> {
     rows
 }
 
-/// Formats the settings of a nested table on one line, without its `name`.
+/// Formats nested settings, such as a target's, as one line of comma-separated keys and values. The `name` key is
+/// omitted.
 fn settings_text(settings: &JsonObject) -> String {
     let settings = settings.iter().filter(|(key, _)| *key != "name");
     settings.map(|(key, value)| format!("{key} {}", setting_text(key, value))).collect::<Vec<_>>().join(", ")
 }
 
-/// Formats the value of a setting. A whole number is a count, unless the key's suffix is a unit.
+/// Formats a setting's value for display. An integer is shown as a duration if `key` ends in `_ms`, as a percentage if
+/// it ends in `_percent`, and otherwise as a plain count.
 fn setting_text(key: &str, value: &Value) -> String {
     match value.as_u64() {
         Some(ms) if key.ends_with("_ms") => exact_duration(ms),
@@ -120,7 +124,8 @@ fn setting_text(key: &str, value: &Value) -> String {
     }
 }
 
-/// Formats a configured duration. Unlike a measurement, it is never rounded.
+/// Formats a configured duration without rounding: in seconds if it is a whole number of seconds, otherwise in
+/// milliseconds.
 fn exact_duration(ms: u64) -> String {
     if ms > 0 && ms.is_multiple_of(1_000) { format!("{} s", count(ms / 1_000)) } else { format!("{} ms", count(ms)) }
 }

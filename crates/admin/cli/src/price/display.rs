@@ -29,8 +29,8 @@ pub(super) fn render_list(prices: &[ModelPrice], without_price: &[String]) -> St
     table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "OTHER PRICES"], rows.chain(unpriced))
 }
 
-/// Formats the input, output and cached input prices in dollars per million tokens. Cached tokens without a separate
-/// price cost the same as other input tokens.
+/// Formats the `[input, output, cached input]` prices in dollars per million tokens. The cached input price is a dash
+/// if it is not set, in which case the input price applies.
 pub(super) fn standard_prices(price: &ModelPrice) -> [String; 3] {
     let cached = if price.cached_input_nano_usd_per_1k == 0 {
         "-".to_owned()
@@ -40,7 +40,8 @@ pub(super) fn standard_prices(price: &ModelPrice) -> [String; 3] {
     [price_per_million(price.input_nano_usd_per_1k), price_per_million(price.output_nano_usd_per_1k), cached]
 }
 
-/// Formats the parts of a price other than the three standard prices.
+/// Formats all parts of a price other than the input, output and cached input prices, e.g. cache writes, tiered rates
+/// and images.
 pub(super) fn extra_prices(price: &ModelPrice) -> String {
     let mut parts = Vec::new();
     if price.free {

@@ -24,7 +24,8 @@ pub(super) struct PriceImportOptions {
     pub(super) dry_run: bool,
 }
 
-/// The parts of the price list that select models from a catalog, in the catalog's own types.
+/// The fields of the gateway's price list that determine which catalog prices to import: the models that the gateway
+/// serves, and the models that have no price.
 #[derive(Debug, Deserialize)]
 struct ServedModelsReport {
     served: Vec<ServedModel>,
@@ -74,7 +75,8 @@ pub(super) async fn run(context: &Context, file: &Path, options: &PriceImportOpt
     context.output.show(&output, |_| summary(&result) + &describe_skipped(&selection))
 }
 
-/// Asks the gateway to compare its prices with its configured catalog.
+/// Runs `gateway model price update`, which makes the gateway update its prices from the configured catalog URL. With
+/// `accept`, changes of more than 50% are also applied instead of being held for review.
 pub(super) async fn update(context: &Context, accept: bool) -> Result<(), Failure> {
     let client = context.client.with_min_timeout(Duration::from_secs(90));
     let result = client.call(UPDATE.with_body(&UpdatePricesRequest { accept })).await?;
@@ -115,7 +117,8 @@ fn summary(result: &PriceImport) -> String {
     text
 }
 
-/// Formats the models and price fields that could not be imported. Each line starts with a line break.
+/// Formats the models and price fields that the import skipped. Each line starts with a line break, so that the text
+/// can be appended to the summary.
 fn describe_skipped(selection: &Selection) -> String {
     let mut text = String::new();
     for (models, label) in [
@@ -145,7 +148,8 @@ fn truncate_list(names: &[&str]) -> String {
     if names.len() > LISTED_MAX { format!("{listed} and {} more", names.len() - LISTED_MAX) } else { listed }
 }
 
-/// Formats a price change, or a kept price along with the catalog price.
+/// Formats a table cell as `before -> after`. If `is_kept`, the gateway kept its own price, and the cell shows `before
+/// (catalog: after)` instead.
 fn change(before: &str, after: &str, is_kept: bool) -> String {
     match before {
         _ if before == after => after.to_owned(),

@@ -6,10 +6,12 @@ use admin_api::spend::prices::{ImagePriceInput, PriceInput, SetPriceRequest};
 use clap::Args;
 use gateway_config::prices::ServiceClass;
 
-/// The factor between providers' prices per million tokens and the gateway's prices per thousand tokens.
+/// The divisor that converts a price per million tokens, as providers quote it, to a price per thousand tokens, as the
+/// gateway stores it.
 const THOUSANDS_PER_MILLION: u64 = 1_000;
 
-/// The options that make token prices optional.
+/// The options of `gateway model price set` that need no token prices. If one of them is given, `--input-price` and
+/// `--output-price` are optional.
 const NON_TOKEN_OPTIONS: [&str; 7] =
     ["free", "images", "image_usd", "minute_usd", "characters_usd_per_million", "page_usd", "request_usd"];
 
@@ -213,7 +215,8 @@ pub(crate) struct SetArgs {
 }
 
 impl SetArgs {
-    /// Returns the request body. It contains only the given fields, so that earlier releases also accept it.
+    /// Builds the admin API request that sets the price. It contains only the options that were given, so that older
+    /// gateway versions also accept it.
     pub(super) fn body(&self) -> SetPriceRequest {
         let optional = OptionalPrices {
             region_percent: self.region_percent,
@@ -268,7 +271,8 @@ fn fee(text: &str) -> Result<u64, String> {
     if text == "0" { Ok(0) } else { nano_usd(text).map_err(invalid) }
 }
 
-/// Parses a rate such as `above=200000,input=5,output=22.5`.
+/// Parses a `--rate` value, which sets the token prices for long prompts or for a provider service tier, e.g.
+/// `above=200000,input=5,output=22.5`.
 fn rate(text: &str) -> Result<PriceRate, String> {
     let mut rate = PriceRate::default();
     let mut named = Vec::new();
@@ -310,7 +314,8 @@ fn rate(text: &str) -> Result<PriceRate, String> {
     Ok(rate)
 }
 
-/// Reads `size=1792x1024,quality=hd,usd=0.12`. The gateway validates the size and quality.
+/// Parses an `--image-price` value such as `size=1792x1024,quality=hd,usd=0.12`. Validating the size and quality is
+/// left to the gateway.
 fn image_price(text: &str) -> Result<ImagePriceInput, String> {
     let mut image = ImagePriceInput::default();
     let mut usd = None;

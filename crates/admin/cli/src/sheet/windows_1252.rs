@@ -3,8 +3,8 @@
 //! Such files do not declare their encoding, so implausible text is rejected. Otherwise, names in another encoding
 //! would be silently corrupted.
 
-/// The Windows-1252 characters that replace the control characters from 0x80. Unassigned bytes keep their control
-/// character.
+/// The characters that Windows-1252 assigns to bytes 0x80 to 0x9F. Unassigned bytes map to the control character with
+/// the same value.
 ///
 /// Source: <https://encoding.spec.whatwg.org/index-windows-1252.txt>
 const WINDOWS_1252: [char; 32] = [
@@ -12,7 +12,8 @@ const WINDOWS_1252: [char; 32] = [
     '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
 ];
 
-/// Symbols whose bytes are letters in other encodings. A letter right after one suggests another encoding.
+/// Windows-1252 symbols whose bytes represent letters in other encodings. If one is directly followed by a letter, the
+/// file probably uses another encoding.
 const SUSPECT_SYMBOLS: &str = "£¤¥¦¨¯³¹¸¼½¾ƒ•";
 
 /// Decodes a file as Windows-1252.
@@ -32,8 +33,8 @@ pub(in super::super) fn decode_windows_1252(bytes: &[u8]) -> Result<String, Stri
     }
 }
 
-/// Returns whether a line is implausible in a Western language: it has four consecutive non-ASCII letters, an
-/// unassigned byte, or a symbol at the start of a word.
+/// Returns whether a line that was decoded as Windows-1252 probably uses another encoding. The signs are four
+/// consecutive non-ASCII letters, an unassigned byte, or one of `SUSPECT_SYMBOLS` directly before a letter.
 fn is_other_encoding(line: &str) -> bool {
     let mut runs = line.split(|c: char| !c.is_alphabetic() || c.is_ascii());
     let mut pairs = line.chars().zip(line.chars().skip(1));

@@ -7,17 +7,20 @@ use std::io::Cursor;
 /// The magic bytes of ZIP archives and of older Excel files.
 const MAGIC_BYTES: [&[u8]; 2] = [b"PK\x03\x04", &[0xd0, 0xcf, 0x11, 0xe0]];
 
-/// The maximum number of cells in a sheet. A compressed file can be small no matter how many cells it contains.
+/// The maximum number of cells in a sheet. The file size is not a sufficient limit, because a small compressed file can
+/// contain a huge number of cells.
 const CELLS_MAX: usize = 20_000_000;
 
-/// The maximum total size of the text in one sheet of an .xlsx file, which stores a repeated text only once.
+/// The maximum total size of the text in one .xlsx sheet. The format stores a repeated string only once, so a small
+/// file can expand to a huge amount of text.
 const TEXT_BYTES_MAX: usize = 256 << 20;
 
 pub(super) fn is_workbook(bytes: &[u8]) -> bool {
     MAGIC_BYTES.iter().any(|beginning| bytes.starts_with(beginning))
 }
 
-/// Measures a sheet cell by cell, before the library allocates the rectangle around its cells and copies its shared texts.
+/// Returns whether the sheet `name` exceeds `CELLS_MAX` or `TEXT_BYTES_MAX`. Streams the cells, because loading the
+/// sheet would allocate its whole grid and copy every shared string.
 fn is_too_large(book: &mut Xlsx<Cursor<Vec<u8>>>, name: &str) -> Result<bool, XlsxError> {
     let mut reader = book.worksheet_cells_reader(name)?;
     let mut first = [u32::MAX; 2];
@@ -43,7 +46,7 @@ fn is_too_large(book: &mut Xlsx<Cursor<Vec<u8>>>, name: &str) -> Result<bool, Xl
     Ok(false)
 }
 
-/// Reads the first sheet that contains `column`.
+/// Reads the first worksheet whose header row contains the column name `column`.
 pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
     let describe_error = |error: calamine::Error| {
         format!("the spreadsheet is damaged or in an unsupported format ({error}). Save it as \"CSV UTF-8\"")
@@ -86,7 +89,8 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
     Err(format!("the spreadsheet has no column named \"{column}\". The first row must contain the column names"))
 }
 
-/// Converts a cell to text. A numeric cell is unambiguous, and is formatted so that it stays unambiguous.
+/// Converts a spreadsheet cell to text. A number with exactly three decimal places gets a trailing zero, so that its
+/// decimal point is not later mistaken for a thousands separator.
 fn text(cell: &Data) -> String {
     match cell {
         Data::Float(number) => {

@@ -21,8 +21,8 @@ pub(crate) enum Vendor {
     Google,
 }
 
-/// The column names, grouped by meaning. For days, costs and items, the first column available is used. Token columns
-/// are combined.
+/// The names that providers' exports use for the date column, in order of preference. The cost and item lists below
+/// also use the first column found, whereas all token columns are summed.
 const DAY_COLUMNS: [&str; 4] = ["start_time", "usage_date_utc", "date", "usage_date"];
 const COST_COLUMNS: [&str; 5] = ["amount_value", "cost_usd", "unrounded_subtotal_($)", "subtotal_($)", "cost_($)"];
 const ITEM_COLUMNS: [&str; 4] = ["line_item", "model", "model_version", "sku_description"];
@@ -149,13 +149,15 @@ fn number(cell: &str, decimal: Option<char>) -> Result<f64, String> {
         .ok_or_else(|| format!("\"{cell}\" is not a valid number"))
 }
 
-/// Parses a token count. Counts are whole numbers, so three digits after a separator are a thousands group.
+/// Parses a token count. Counts are whole numbers, so a comma or period followed by three digits is treated as a
+/// thousands separator.
 fn count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
     if sheet::has_thousands(cell) { number(&cell.replace([',', '.'], ""), None) } else { number(cell, decimal) }
         .map(|tokens| tokens as u64)
 }
 
-/// Infers the format of dates with slashes. Fails if the dates fit more than one format.
+/// Returns the `strptime` format of the dates in `days` that contain slashes, e.g. `%d/%m/%Y`. Returns an error if more
+/// than one format fits all of them.
 fn infer_date_format<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static str, String> {
     let days: Vec<&str> = days.filter(|day| day.contains('/')).collect();
     let mut forms = ["%m/%d/%Y", "%d/%m/%Y", "%Y/%m/%d"]

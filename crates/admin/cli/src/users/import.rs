@@ -13,7 +13,8 @@ use std::collections::HashMap;
 use std::path::Path;
 use unicode_normalization::UnicodeNormalization;
 
-/// A row of the file. Its columns are request fields, which the gateway validates.
+/// A row of a user import file, with its line number. Each column becomes an admin API request field, which the gateway
+/// validates.
 #[derive(Debug)]
 pub(super) struct UserRow {
     pub(super) line: u64,
@@ -31,7 +32,7 @@ impl UserRow {
     }
 }
 
-/// A row that the CLI or the gateway has rejected.
+/// The error for a row of a user import file that the CLI or the gateway rejected.
 #[derive(Debug, Serialize)]
 pub(super) struct RowError {
     pub(super) line: Option<u64>,
@@ -51,7 +52,8 @@ struct ImportReport {
     refused: Vec<RowError>,
 }
 
-/// Creates a user for each row. If any row is rejected, no users are created.
+/// Runs `gateway user import`, which creates a user for each row of `file`. If any row is rejected, no users are
+/// created.
 pub(super) async fn run(context: &Context, file: &Path) -> Result<(), Failure> {
     let Sheet { header: head, rows } = sheet::read(file, "name")?;
     let (users, mut errors) = parse_users(&head, &rows);
@@ -78,7 +80,8 @@ pub(super) async fn run(context: &Context, file: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Returns the valid rows and the rejected rows.
+/// Parses the rows of a user import file, whose column names are in `head`. Returns the valid rows, and an error for
+/// each invalid row.
 pub(super) fn parse_users(head: &[String], rows: &[(u64, Vec<String>)]) -> (Vec<UserRow>, Vec<RowError>) {
     let mut users = Vec::new();
     let mut errors = Vec::new();
@@ -116,7 +119,8 @@ pub(super) fn parse_users(head: &[String], rows: &[(u64, Vec<String>)]) -> (Vec<
     (users, errors)
 }
 
-/// Returns the request body for a row, or the row's name and its problem.
+/// Converts one row of a user import file to admin API request fields. On failure, returns `(user name, error
+/// message)`.
 fn parse_user(head: &[String], row: &[String]) -> Result<JsonObject, (String, String)> {
     let named = || head.iter().position(|name| name == "name").and_then(|at| row.get(at)).cloned().unwrap_or_default();
     let has_email = head.iter().zip(row).any(|(name, value)| name == "email" && !value.is_empty());

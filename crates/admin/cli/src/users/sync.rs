@@ -45,7 +45,8 @@ struct SyncReport {
     same: u64,
     refused: Vec<RowError>,
     done: bool,
-    /// The number of created keys. It is omitted from a preview, and `null` without `--keys`.
+    /// The number of API keys that were created. The JSON field is omitted in a preview, and is `null` if `--keys` was
+    /// not given.
     #[serde(skip_serializing_if = "Patch::is_keep")]
     keys: Patch<u64>,
 }
@@ -149,7 +150,8 @@ fn render_step(step: &SyncStep) -> [String; 3] {
     [text_cell(action), text_cell(step.name.as_str()), changes.collect::<Vec<_>>().join(", ")]
 }
 
-/// Creates a key for each user in the sheet who has none. Returns the number of keys created.
+/// Creates an API key for each of `users` who has none, and writes the keys to a new CSV file at `path`. Returns the
+/// number of keys created.
 async fn create_keys(context: &Context, path: &Path, users: &[UserRow]) -> Result<u64, Failure> {
     let io_failure = |error: std::io::Error| Failure::Rejected(format!("Cannot write {}: {error}.", path.display()));
     // Create the file before any key. An existing file is rejected because other users may be able to read it.

@@ -59,12 +59,14 @@ impl MemberKeys {
     }
 }
 
-/// Returns the request field for an option in which `none` removes the setting.
+/// Converts a string option to an admin API field. `none` clears the setting, and an omitted option leaves it
+/// unchanged.
 fn nullable(text: Option<String>) -> Patch<String> {
     if text.as_deref() == Some("none") { Patch::Clear } else { Patch::set_if_some(text) }
 }
 
-/// Returns the request field for a list option in which an empty string removes the restriction.
+/// Converts a list option to an admin API field. An empty string yields an empty list, which removes the restriction,
+/// and an omitted option leaves the setting unchanged.
 fn list_field(names: Option<Vec<String>>) -> Patch<Vec<String>> {
     Patch::set_if_some(names.map(|names| names.into_iter().filter(|name| !name.is_empty()).collect()))
 }

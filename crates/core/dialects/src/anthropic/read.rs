@@ -7,7 +7,8 @@ use crate::chat::{
 use crate::error::Error;
 use crate::fields::{Fields, JsonNode, type_error, type_field};
 
-/// Parses a complete request.
+/// Parses a complete Anthropic Messages request into the format-independent `Request`, for translation to another API
+/// format.
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
@@ -99,8 +100,8 @@ fn parse_content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error
     Ok(parts)
 }
 
-/// Returns whether a block type is a step of a tool that Anthropic runs. The text blocks contain the outcome of such
-/// steps.
+/// Returns whether the content block type `kind` is a call or result of a tool that runs on Anthropic's servers, such
+/// as web search. These blocks can be dropped in translation, because the text blocks contain their outcome.
 fn is_hosted(kind: &str) -> bool {
     ["server_tool_use", "mcp_tool_use"].contains(&kind) || kind.ends_with("_tool_result")
 }

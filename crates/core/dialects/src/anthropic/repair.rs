@@ -49,7 +49,8 @@ pub(crate) fn repair_request(body: &[u8]) -> Option<Vec<u8>> {
     is_changed.then(|| written.into_bytes())
 }
 
-/// A field that Claude may reject, paired with a predicate that checks the start of its value.
+/// A quoted JSON field name, and a predicate that inspects the start of the field's value and returns `true` if Claude
+/// might reject it.
 type SuspectField = (&'static str, fn(&[u8]) -> bool);
 const SUSPECT_FIELDS: [SuspectField; 6] = [
     ("\"signature\"", |value| value.starts_with(b"\"\"")),
@@ -60,11 +61,12 @@ const SUSPECT_FIELDS: [SuspectField; 6] = [
     ("\"input_schema\"", |value| value.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(b"}"))),
 ];
 
-/// The role names to search for. A prefill request has `"assistant"` as its last role.
+/// The quoted role names to scan a request for. If the last match is `"assistant"`, the request may be a prefill, whose
+/// trailing whitespace Claude rejects.
 const ROLES: [&str; 2] = ["\"assistant\"", "\"user\""];
 
-/// Returns whether a quick scan of field names and value prefixes finds anything that Claude may reject. Most requests
-/// have no match.
+/// Returns whether a quick byte scan of the request `body` finds anything that Claude might reject. Most requests have
+/// no match, and so do not need to be parsed for repair.
 fn may_be_rejected(body: &[u8]) -> bool {
     // Search for all patterns in one pass. The searcher is unavailable on processors without SIMD instructions.
     static SEARCHER: LazyLock<Option<Searcher>> =
@@ -89,8 +91,8 @@ fn is_invalid_id(value: &[u8]) -> bool {
     !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
 }
 
-/// Returns whether a JSON value may be a whitespace-only string. Many other strings merely start with whitespace, such
-/// as the numbered lines of a file.
+/// Returns whether `value` may start with a JSON string that is empty or contains only whitespace. Looks past the
+/// leading whitespace, because many non-blank strings start with some, e.g. the numbered lines of a file.
 fn may_be_blank(value: &[u8]) -> bool {
     let Some(text) = value.strip_prefix(b"\"") else { return false };
     let mut rest = text;
@@ -124,7 +126,8 @@ fn repair_turn(array: &mut Array<'_>, turn: &JsonNode<'_>, is_last: bool) -> boo
     !matches!(written, RepairOutcome::Unchanged)
 }
 
-/// The result of repairing a value.
+/// The result of repairing a JSON value that Claude might reject: keep it, remove it, or replace it with the given JSON
+/// text.
 enum RepairOutcome {
     Unchanged,
     Removed,
@@ -141,7 +144,7 @@ fn repair_text(raw: &str, is_unfinished: bool) -> RepairOutcome {
     }
 }
 
-/// The container of a list of content parts.
+/// Where a list of content parts appears: directly in a conversation turn, or inside a tool result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PartContainer {
     Turn {
@@ -202,7 +205,8 @@ fn repair_part(part: &JsonNode<'_>, container: PartContainer, is_unfinished: boo
     }
 }
 
-/// Repairs a tool result, which may be empty and may contain images.
+/// Repairs a `tool_result` block: removes blank text and corrects image media types in its content, and replaces its
+/// `tool_use_id` with `id` if one is given.
 fn repair_result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> RepairOutcome {
     let content = members.iter().find(|(name, _)| name == "content");
     let inner = content
@@ -247,12 +251,13 @@ fn repair_tool(array: &mut Array<'_>, tool: &JsonNode<'_>) -> bool {
     }
 }
 
-/// Writes an object with the value of one field replaced.
+/// Writes `members` to the JSON object `o`, replacing the value of the field `wanted` with the raw JSON `value`.
 fn replace(o: &mut Object<'_>, members: &[(Cow<'_, str>, &str)], wanted: &str, value: &str) {
     replace_all(o, members, [(wanted, Some(value))]);
 }
 
-/// Writes the members with new values. A replaced field is written once, so that its duplicates cannot multiply the value.
+/// Writes `members` to the JSON object `o`, replacing each field for which `values` has a new raw value. A replaced
+/// field is written only once, so that duplicate keys in the input cannot multiply the size of the output.
 fn replace_all<const N: usize>(
     o: &mut Object<'_>,
     members: &[(Cow<'_, str>, &str)],

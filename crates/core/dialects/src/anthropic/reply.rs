@@ -69,8 +69,8 @@ impl Writer {
         sse::write(out, Some("message_stop"), r#"{"type":"message_stop"}"#);
     }
 
-    /// Returns the usage so far. Until the upstream reports usage, this is the gateway's own input token count, which
-    /// clients display.
+    /// Returns the token usage to report to the client. Until the upstream reports usage, falls back to the gateway's
+    /// own count of input tokens, because clients display that number.
     fn usage(&self) -> Usage {
         self.usage.clone().unwrap_or(Usage { prompt: self.meta.prompt_tokens, ..Usage::default() })
     }

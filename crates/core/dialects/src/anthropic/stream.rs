@@ -15,7 +15,8 @@ pub(crate) struct Reader {
     /// Whether the provider ran code in a container.
     has_container: bool,
     sequencer: BlockSequencer,
-    /// The initial input of each open tool call, by block index. It is used if the input does not arrive as deltas.
+    /// The `(block index, JSON input)` that each open tool call had in its start event. This input is emitted when the
+    /// block ends, unless deltas supply the input instead.
     initial_inputs: Vec<(u64, String)>,
 }
 
@@ -256,7 +257,8 @@ fn parse_stop(reason: &str, sequence: Option<String>) -> StopReason {
     }
 }
 
-/// Parses an Anthropic error body.
+/// Parses an Anthropic error body. Pass 0 as `status` for an error that arrived inside a successful response, so that
+/// the HTTP status is inferred from the error type.
 pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct ErrorEnvelope {

@@ -4,7 +4,7 @@ use crate::chat::{BillingExtras, HostedCalls, SubCall, ToolKind, Usage, model_na
 use crate::json::lenient;
 use serde::Deserialize;
 
-/// The usage that the provider has reported so far.
+/// The `usage` object of an Anthropic Messages response, or one entry of its `iterations` list.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Counts {
     #[serde(default, deserialize_with = "lenient")]
@@ -29,13 +29,15 @@ pub(super) struct Counts {
     inference_geo: Option<String>,
     #[serde(default, deserialize_with = "lenient")]
     fallback_credit: Option<FallbackCredit>,
-    /// The model calls that produced the response, each with its own counts.
+    /// The separate model calls that Anthropic made to produce the response, e.g. for compaction or a fallback, each
+    /// with its own token counts.
     #[serde(default, deserialize_with = "lenient")]
     iterations: Option<Vec<Counts>>,
-    /// The purpose of an iteration.
+    /// The type of the model call, e.g. `message`, `compaction` or `advisor_message`. Set only in the entries of
+    /// `iterations`.
     #[serde(default, deserialize_with = "lenient")]
     r#type: Option<String>,
-    /// The model that ran an iteration.
+    /// The model that served the call. Set only in the entries of `iterations`.
     #[serde(default, deserialize_with = "lenient")]
     model: Option<String>,
 }
@@ -119,8 +121,9 @@ impl Counts {
         Some(extras.with_tokens(usage))
     }
 
-    /// Adds the iterations that the top-level counts omit. Sources: platform.claude.com, "Compaction", "Advisor tool" and "Server-side
-    /// fallback pricing".
+    /// Adds to `usage` the tokens of Anthropic's additional model calls (compaction, advisor calls and attempts
+    /// replaced by a fallback), which the top-level counts omit. Sources: platform.claude.com, "Compaction", "Advisor
+    /// tool" and "Server-side fallback pricing".
     fn with_iterations(&self, mut usage: Usage) -> Usage {
         let iterations = self.iterations.as_deref().unwrap_or_default();
         let fallback = iterations.iter().rfind(|iteration| iteration.r#type.as_deref() == Some("fallback_message"));

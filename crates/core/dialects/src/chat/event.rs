@@ -23,9 +23,9 @@ pub enum Event {
     Signature(String),
     /// The reason that the response ended.
     Stop(StopReason),
-    /// The provider started one of its own tools.
+    /// The provider started one of its server-side tools, such as web search.
     ProviderTool(ToolKind),
-    /// The usage so far.
+    /// The cumulative token usage that the upstream has reported so far.
     Usage(Usage),
     /// The end of the stream. No events follow.
     Done,
@@ -113,7 +113,8 @@ pub struct BlockContent {
     pub block: Block,
     /// The text of the block, or the arguments of a tool call.
     pub text: String,
-    /// The provider's signature for the block.
+    /// The provider's opaque signature for a reasoning block or tool call, which must accompany the block when it is
+    /// sent back to the provider.
     pub signature: Option<String>,
 }
 

@@ -3,12 +3,13 @@
 
 use super::{BillingTier, MediaTokens, Usage};
 
-/// A quantity of one thing that a provider bills.
+/// One billable line item of a response: a quantity of one unit, such as cached input tokens or images, at one service
+/// tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// The thing that is counted.
+    /// The unit that is billed, e.g. an input token or a generated image.
     pub unit: ItemUnit,
-    /// The service tier.
+    /// The provider service tier whose price applies to this item.
     pub tier: BillingTier,
     /// The number of units; never 0.
     pub quantity: u64,
@@ -23,13 +24,13 @@ pub enum ItemUnit {
     Output(Modality),
     /// A generated image.
     Image(ImageOptions),
-    /// A millisecond of a recording.
+    /// A millisecond of input audio, e.g. for transcription.
     Millisecond,
     /// A character that is converted to speech.
     Character,
     /// A page of a document.
     Page,
-    /// A request, or a search unit of a rerank request.
+    /// One request to an endpoint that is priced per request. For reranking, one search unit.
     Request,
     /// A web search by the provider.
     WebSearch,
@@ -54,20 +55,20 @@ pub enum Modality {
     Video,
 }
 
-/// The relation of an input token to the provider's prompt cache.
+/// Whether an input token was read from or written to the provider's prompt cache, which affects its price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CacheState {
     /// Neither read from the cache nor written to it.
     Uncached,
     /// Read from the cache.
     Read,
-    /// Written to the cache for minutes.
+    /// Written to the provider's prompt cache with the default lifetime of a few minutes.
     Write,
     /// Written to the cache for an hour or longer.
     LongWrite,
 }
 
-/// The size and quality of an image, as far as the request or response states them.
+/// The size and quality of a generated image, which determine its price. Either can be omitted or unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImageOptions {
     /// The width and height in pixels.
@@ -76,7 +77,7 @@ pub struct ImageOptions {
     pub quality: ImageOption<u8>,
 }
 
-/// The value of one image option.
+/// The size or quality of a generated image, which can be omitted, unrecognized or known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ImageOption<T> {
     /// The request omits the option, so the provider's default applies.
@@ -89,7 +90,8 @@ pub enum ImageOption<T> {
 }
 
 impl ImageOptions {
-    /// The qualities that a price can name. Usage records store the index, so new ones go at the end.
+    /// The image quality levels that can have their own price. Usage records store an index into this list, so add new
+    /// entries only at the end.
     pub const QUALITIES: [&str; 7] = ["standard", "hd", "low", "medium", "high", "xhigh", "max"];
 
     /// Reads a size such as `1024x1536` and a quality such as `hd`.
@@ -136,7 +138,7 @@ impl ImageOptions {
 }
 
 impl Usage {
-    /// Returns the tokens of a modality other than text.
+    /// Returns a mutable reference to the audio, image or video token counts, or `None` for `Modality::Text`.
     pub fn media_mut(&mut self, modality: Modality) -> Option<&mut MediaTokens> {
         match modality {
             Modality::Text => None,
@@ -146,8 +148,9 @@ impl Usage {
         }
     }
 
-    /// Calls `visit` with each billable item of the model that produced the response. Each of [`Self::sub_calls`] has its own items.
-    /// A detail that exceeds its total is reduced, so the token items always add up to `prompt` and `completion`.
+    /// Calls `visit` with each billable item of this usage, excluding [`Self::sub_calls`], which have their own items.
+    /// Sub-counts such as cached or audio tokens are capped at their totals, so the token items always add up to
+    /// `prompt` and `completion`.
     pub fn for_each_item(&self, mut visit: impl FnMut(Item)) {
         let mut add = |unit, quantity: u64| {
             if quantity > 0 {

@@ -26,8 +26,8 @@ pub(crate) struct Request {
     pub(crate) user: Option<String>,
     /// The approximate size of the request in any format, in bytes.
     pub(crate) bytes: usize,
-    /// The omitted fields. Only the provider of the client's format supports them, and the client can work without
-    /// them.
+    /// The names of the request fields that are dropped in translation, because only the provider of the client's API
+    /// format supports them and the client can work without them.
     pub(crate) omitted: Vec<Cow<'static, str>>,
 }
 
@@ -283,8 +283,8 @@ impl Request {
         calls.map(|call| (call.id.as_str(), call.name.as_str())).collect()
     }
 
-    /// Returns the tools that the model may call. If the tool choice names several tools, only those tools are
-    /// returned.
+    /// Returns the tool definitions to send upstream. If the tool choice restricts the model to several named tools,
+    /// returns only those, and otherwise all tools.
     pub(crate) fn allowed_tools(&self) -> impl Iterator<Item = &Tool> {
         let named: HashSet<&str> = match &self.tool_choice {
             Some(ToolChoice::Any(names)) if names.len() > 1 => names.iter().map(String::as_str).collect(),

@@ -9,7 +9,8 @@ const TOKENS_MAX: u64 = 10_000_000;
 /// The most calls to one provider-run tool that a response can plausibly report.
 const HOSTED_CALLS_MAX: u32 = 10_000;
 
-/// The most calls of other models that one response is charged for separately.
+/// The maximum number of entries in `Usage::sub_calls`. The tokens of any further model calls are merged into an
+/// existing entry.
 const SUB_CALLS_MAX: usize = 8;
 
 /// The longest model name that is accepted from a provider's response, in bytes.
@@ -30,35 +31,37 @@ pub struct Usage {
     pub cache_written_long: u64,
     /// The part of `completion` that is reasoning.
     pub reasoning: u64,
-    /// The audio tokens among the counts above.
+    /// The audio tokens, which are also included in `prompt` and `completion`.
     pub audio: MediaTokens,
-    /// The image tokens among the counts above.
+    /// The image tokens, which are also included in `prompt` and `completion`.
     pub image: MediaTokens,
-    /// The video tokens among the counts above.
+    /// The video tokens, which are also included in `prompt` and `completion`.
     pub video: MediaTokens,
-    /// Quantities other than tokens.
+    /// The billable quantities other than tokens, such as generated images or document pages.
     pub units: Units,
     /// The size and quality of generated images.
     pub image_options: ImageOptions,
     /// For a hit in the gateway's response cache, the percentage of the price that is charged.
     pub cache_hit_price_percent: Option<u8>,
-    /// Calls of provider-run tools.
+    /// The number of calls to each provider-run tool, such as web search.
     pub hosted: HostedCalls,
-    /// Calls of other models that the provider made for this response. Their tokens are not in the counts above.
+    /// The calls to other models that the provider made for this response, e.g. for an advisor tool. Their tokens are
+    /// not included in `prompt` or `completion`.
     pub sub_calls: Vec<SubCall>,
-    /// The model that produced the response, if the provider fell back to another one.
+    /// The name of the model that produced the response, if the provider fell back from the requested model.
     pub served_by: Option<Box<str>>,
     /// The service tier that the provider reported.
     pub billed_as: BillingTier,
     /// Whether the provider kept the request in one region, which can cost more.
     pub in_region: bool,
-    /// Whether the provider bills something that the response does not quantify.
+    /// Whether the provider also charges for something that the response does not quantify, such as code execution
+    /// time. If so, the computed cost can differ from the provider's bill.
     pub is_incomplete: bool,
-    /// The source of these counts.
+    /// Whether the provider reported this usage or the gateway had to estimate it.
     pub basis: UsageBasis,
 }
 
-/// The tokens of one modality other than text.
+/// The token counts of a response for one non-text modality: audio, image or video.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MediaTokens {
     /// Input tokens that were not read from a cache.
@@ -89,15 +92,17 @@ impl MediaTokens {
 /// A call of another model that a provider made while it produced a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubCall {
-    /// The tool that called the model. `None` for an attempt that the provider replaced with a fallback.
+    /// The provider-run tool that called the model. `None` for any other call, e.g. an attempt that the provider
+    /// replaced with a fallback model.
     pub tool: Option<ToolKind>,
     /// The model's name at the provider, if the response states it.
     pub model: Option<Box<str>>,
-    /// The usage of that model.
+    /// The tokens that this additional model call used.
     pub usage: Usage,
 }
 
-/// Returns a model name from a response, or `None` if it cannot be stored as one word of a usage record.
+/// Validates a model name from a provider's response so that it can be stored in a usage record. Returns `None` if the
+/// name is missing, empty or too long, or contains a comma or anything other than visible ASCII characters.
 pub(crate) fn model_name(name: Option<&str>) -> Option<Box<str>> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b',';
     name.filter(|name| (1..=MODEL_NAME_MAX).contains(&name.len()) && name.bytes().all(is_plain)).map(Box::from)
@@ -114,7 +119,7 @@ pub struct Units {
     pub characters: u32,
     /// The number of document pages processed.
     pub pages: u32,
-    /// The number of requests or search units.
+    /// The number of requests to an endpoint that is priced per request, or the number of search units for reranking.
     pub requests: u32,
 }
 
@@ -126,7 +131,8 @@ pub enum UsageBasis {
     Reported,
     /// The gateway counted the usage, because the upstream's report was missing or incomplete.
     Counted,
-    /// The upstream reported an implausible amount, so the usage is the most that the request can have used.
+    /// The upstream reported an implausibly large usage, which the gateway replaced with the most that the request
+    /// could have used.
     Implausible,
 }
 
@@ -141,14 +147,15 @@ pub struct HostedCalls {
     pub code_runs: u32,
     /// The number of Google Maps searches.
     pub maps_searches: u32,
-    /// Calls of the image generation tool. They are billed as a [`SubCall`].
+    /// The number of calls to the image generation tool. Their tokens are billed through a [`SubCall`].
     pub images: u32,
-    /// Calls of the advisor tool. They are billed as a [`SubCall`].
+    /// The number of calls to the advisor tool, which consults another model. Their tokens are billed through a
+    /// [`SubCall`].
     pub advisor_calls: u32,
 }
 
 impl HostedCalls {
-    /// Returns the counter of a tool.
+    /// Returns a mutable reference to the call count of `tool`.
     pub fn count_mut(&mut self, tool: ToolKind) -> &mut u32 {
         match tool {
             ToolKind::WebSearch => &mut self.web_searches,
@@ -160,13 +167,13 @@ impl HostedCalls {
         }
     }
 
-    /// Counts one call.
+    /// Increments the call count of `tool`.
     pub fn add(&mut self, tool: ToolKind) {
         let calls = self.count_mut(tool);
         *calls = calls.saturating_add(1);
     }
 
-    /// Returns the higher count of each tool.
+    /// Returns the per-tool maximum of the call counts in `self` and `other`.
     #[must_use]
     pub fn max(mut self, mut other: Self) -> Self {
         for tool in ToolKind::ALL {
@@ -191,7 +198,7 @@ pub enum BillingTier {
     Batch,
     /// A much more expensive tier that is several times faster.
     Ultrafast,
-    /// An unrecognized tier, which may be the most expensive.
+    /// A service tier that the gateway does not recognize, and that could therefore be the most expensive one.
     Unknown,
 }
 
@@ -219,7 +226,8 @@ impl Usage {
         self.prompt.saturating_add(self.completion)
     }
 
-    /// Returns the sum of both token counts. All other fields are taken from `self`.
+    /// Adds each token count of `other` to the corresponding count of `self`. All other fields keep their values from
+    /// `self`.
     #[must_use]
     pub fn plus_tokens(self, other: &Self) -> Self {
         Self {
@@ -236,7 +244,8 @@ impl Usage {
         }
     }
 
-    /// Adds a call of another model. Calls stay separate up to a limit, because a price can depend on the length of each prompt.
+    /// Records an additional model call that the provider made. The first `SUB_CALLS_MAX` calls are kept separate,
+    /// because a price can depend on each prompt's length. Later calls are merged into an existing entry.
     pub fn add_sub_call(&mut self, call: SubCall) {
         if self.sub_calls.len() < SUB_CALLS_MAX {
             return self.sub_calls.push(call);
@@ -285,21 +294,22 @@ impl Usage {
 pub(crate) struct BillingExtras {
     pub(crate) hosted: HostedCalls,
     pub(crate) in_region: bool,
-    /// Whether the provider also bills something that the gateway cannot quantify.
+    /// Whether the provider also charges for something that the gateway cannot quantify, such as code execution time.
     pub(crate) is_incomplete: bool,
     billed_as: BillingTier,
     is_unknown_tier: bool,
 }
 
 impl BillingExtras {
-    /// Records the service tier from its lowercase name. The last call wins.
+    /// Sets the service tier from the provider's lowercase name for it, replacing any tier that was set earlier.
     pub(crate) fn set_tier(&mut self, word: &str) {
         let class = BillingTier::parse(word);
         let is_known = class.is_some_and(|class| class != BillingTier::Unknown);
         (self.billed_as, self.is_unknown_tier) = (class.unwrap_or_default(), !is_known);
     }
 
-    /// Returns the token counts combined with these billing details.
+    /// Returns the usage `tokens`, extended with the service tier, region and provider-run tool calls recorded in
+    /// `self`.
     pub(crate) fn with_tokens(self, tokens: Usage) -> Usage {
         Usage {
             hosted: self.hosted.max(tokens.hosted),

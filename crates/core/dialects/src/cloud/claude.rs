@@ -9,10 +9,12 @@ use crate::Error;
 use crate::fields::Members;
 use crate::json_writer::{array_text, quoted};
 
-/// The Anthropic API version for which the cloud platforms use their own version names.
+/// The standard `anthropic-version` value. Vertex AI and Bedrock's `InvokeModel` API expect their own version strings
+/// in its place.
 const FIRST_VERSION: &str = "2023-06-01";
 
-/// The paths to the content blocks in a request.
+/// The JSON paths at which a Messages request can contain content blocks: directly in a message, or nested in a tool
+/// result.
 const BLOCK_PATHS: [&[&str]; 2] = [&["messages", "content"], &["messages", "content", "content"]];
 
 pub(super) fn adapt_request(
@@ -56,8 +58,9 @@ pub(super) fn adapt_request(
     Ok(Some(to_json(&members)))
 }
 
-/// Removes `scope` from cache breakpoints. Claude Code may set the field to control cache sharing, but no platform
-/// accepts it. Source: LiteLLM, `_remove_scope_from_cache_control`.
+/// Returns `body` with the `scope` field removed from its `cache_control` objects, or `None` if there is nothing to
+/// remove. Claude Code may set this field to control cache sharing, but no cloud platform accepts it. Source: LiteLLM,
+/// `_remove_scope_from_cache_control`.
 fn without_scopes(body: &str) -> Option<String> {
     if !contains(body, "\"scope\"") {
         return None;

@@ -19,7 +19,8 @@ pub(super) fn adapt_for_mistral(name: &str, body: &str) -> Option<String> {
     Some(format!("{{\"model\":{bare}{}{rest}", if rest == "}" { "" } else { "," }))
 }
 
-/// Rejects Responses API tools that OpenAI hosts but Bedrock does not.
+/// Returns an error if a Responses API request for Bedrock uses a built-in tool that OpenAI offers but Bedrock does
+/// not.
 ///
 /// Source: OpenAI, "OpenAI on Amazon Bedrock", "Responses API feature availability", 2026-12.
 pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {

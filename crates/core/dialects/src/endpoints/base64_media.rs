@@ -13,13 +13,14 @@ pub fn strip_base64(response: &str) -> String {
     apply_edits(response, &base64_ranges(response).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
 }
 
-/// Restores the base64 values of the original `response` into its edited copy `changed`.
+/// Returns the edited response `changed` with the Base64 media of the original `response` put back. This reverses
+/// [`strip_base64`].
 pub fn restore_base64(changed: &str, response: &str) -> String {
     let pairs = base64_ranges(changed).into_iter().zip(base64_ranges(response));
     apply_edits(changed, &pairs.map(|(empty, at)| (empty, response[at].to_owned())).collect::<Vec<_>>())
 }
 
-/// Returns the byte ranges of the base64 values, excluding their quotes.
+/// Returns the byte ranges of the Base64 image and audio values in the JSON `text`, excluding their quotes.
 fn base64_ranges(text: &str) -> Vec<Range<usize>> {
     let ends = MEDIA_FIELDS.iter().flat_map(|name| memmem::find_iter(text.as_bytes(), name).map(|at| at + name.len()));
     let mut places: Vec<_> = ends

@@ -12,7 +12,8 @@ use serde_json::Value;
 pub struct ReportedUsage {
     /// The reported token counts.
     pub tokens: Option<Usage>,
-    /// The reported quantity in the endpoint type's unit.
+    /// The quantity that the provider reported in the endpoint's billing unit, e.g. the number of images or
+    /// milliseconds of audio.
     pub amount: Option<u64>,
     /// The size and quality of the generated images.
     pub image_options: ImageOptions,
@@ -45,8 +46,8 @@ fn member<'a>(members: &Members<'a>, name: &str) -> Option<&'a str> {
     members.0.iter().rfind(|(known, _)| known == name).map(|(_, raw)| *raw)
 }
 
-/// Returns the number at a JSON pointer. For a top-level array, which may be large, returns its length without building
-/// a tree.
+/// Returns the number at the JSON `pointer` in a response. If the pointer's top-level field is an array, returns the
+/// array's length instead, without parsing its possibly large elements into a tree.
 fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
     let (top, rest) = pointer[1..].split_at(pointer[1..].find('/').unwrap_or(pointer.len() - 1));
     let raw = member(members, top)?;
@@ -59,7 +60,8 @@ fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
     found.as_f64().or_else(|| found.as_str()?.parse().ok()).filter(|number| *number >= 0.0)
 }
 
-/// Reads token counts under the names that OpenAI, vLLM, Jina and Cohere use.
+/// Parses the token counts from a response's `usage` object, accepting the field names of OpenAI, vLLM, Jina and
+/// Cohere.
 fn tokens(usage: &Value) -> Option<Usage> {
     // Cohere's counts are floats.
     let whole = |value: &Value| value.as_u64().or_else(|| value.as_f64().map(|count| count.ceil() as u64));
@@ -83,7 +85,8 @@ fn tokens(usage: &Value) -> Option<Usage> {
     })
 }
 
-/// Records the usage and progress from one stream event.
+/// Updates `seen` with the usage in one stream event, and with whether the event ends the response. The event is always
+/// forwarded.
 ///
 /// OpenAI ends a stream with a `*.done` event, or sends a `*.completed` event for each image. vLLM ends a stream in the
 /// same way as a chat stream.

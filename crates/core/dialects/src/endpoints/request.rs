@@ -10,7 +10,8 @@ use crate::request_outline::{self, RequestOutline, TopField};
 use crate::{UpstreamBody, litellm_fields, splice};
 use bytes::Bytes;
 
-/// Parses the outline of a request.
+/// Parses only the parts of a request to the endpoint `kind` that the gateway needs for routing and limits, such as the
+/// model, and checks its required fields.
 pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<RequestOutline, Error> {
     let named = |name: &str| match name {
         "model" => Some(TopField::Model),
@@ -48,7 +49,7 @@ pub(crate) fn parse_outline(kind: &'static EndpointKind, body: &[u8]) -> Result<
     Ok(outline)
 }
 
-/// Returns the number of prompts in a field. An array of token IDs is one prompt.
+/// Returns the number of prompts in the raw JSON value of a `prompt` field. An array of token IDs counts as one prompt.
 fn count_prompts(raw: &str) -> u64 {
     if is_numbers(raw) { 1 } else { elements("prompt", raw).map_or(1, |all| all.len().max(1) as u64) }
 }
@@ -81,7 +82,8 @@ pub fn build_upstream_body(
     UpstreamBody { body: splice::splice(outline, body, changes).0, ..UpstreamBody::default() }
 }
 
-/// Converts the JSON representation of a form back to form fields. File placeholders are skipped.
+/// Converts the JSON object that represents a form inside the gateway back to `(name, value)` form fields. The
+/// placeholders that stand for uploaded files are skipped.
 pub fn form_fields(body: &[u8]) -> Vec<(String, String)> {
     let members = serde_json::from_slice::<Members<'_>>(body).map(|Members(members)| members).unwrap_or_default();
     let fields = members.into_iter().filter(|(_, raw)| !raw.starts_with('{'));

@@ -8,7 +8,8 @@ use super::{EndpointKind, OutputKind, RequestEncoding, Scope, Unit};
 use crate::Wire;
 use crate::chat::{ImageOption, ImageOptions};
 
-/// All endpoint types.
+/// All endpoint types other than chat and embeddings. Stored records identify a type by its position, so add new types
+/// only at the end.
 pub static KINDS: [&EndpointKind; 17] = [
     &EndpointKind {
         wire: Wire::Chat,
@@ -90,7 +91,8 @@ pub static REALTIME_TRANSCRIPTION: EndpointKind = EndpointKind {
     ..audio_input_kind("realtime_transcription", "/realtime")
 };
 
-/// Returns the default table entry, which has its text in `input` and is priced per token or per request.
+/// Returns an endpoint type with default settings, for the entries of [`KINDS`] to override. By default, an endpoint
+/// takes JSON with its text in `input`, and is priced per token or per request.
 const fn default_kind(name: &'static str, path: &'static str, scope: Scope) -> EndpointKind {
     EndpointKind {
         name,
@@ -155,11 +157,13 @@ fn estimate_single(request: &RequestView<'_>) -> WorstCaseUsage {
     WorstCaseUsage { prompt: request.text_tokens(), ..WorstCaseUsage::exactly(1) }
 }
 
-/// The tokens of an input image for `gpt-image-1`, at most. Source: OpenAI, "Image generation", "Cost and latency".
+/// The maximum number of tokens that `gpt-image-1` counts for one input image. Source: OpenAI, "Image generation",
+/// "Cost and latency".
 pub const IMAGE_INPUT_TOKENS: u64 = 6_500;
 
-/// Returns the output tokens that are reserved for one image. `gpt-image-1` uses a token for 252 pixels at `high` quality, a quarter of
-/// that at `medium` and a fifteenth at `low` (same source). The reservation is twice that, to allow for later models.
+/// Returns the number of output tokens to reserve for one generated image. `gpt-image-1` uses one token per 252 pixels
+/// at `high` quality, a quarter as many at `medium` and a fifteenth as many at `low`. Twice that amount is reserved, to
+/// allow for later models. Source: OpenAI, "Image generation", "Cost and latency".
 pub fn image_output_tokens(options: ImageOptions) -> u64 {
     let pixels = match options.size {
         ImageOption::Known((width, height)) => (u64::from(width) * u64::from(height)).min(1 << 26),
@@ -185,8 +189,8 @@ fn estimate_images(request: &RequestView<'_>) -> WorstCaseUsage {
     }
 }
 
-/// Returns the worst-case usage of a speech request. A token-priced model generates about 21 tokens per second of
-/// audio, which covers about 15 bytes of text in any script.
+/// Returns the worst-case usage of a text-to-speech request. Reserves two output tokens per byte of text at normal
+/// speed, because one second of audio takes about 21 tokens and covers about 15 bytes of text in any script.
 fn estimate_speech(request: &RequestView<'_>) -> WorstCaseUsage {
     let input = request.string("input").unwrap_or_default();
     let speed = request.number("speed").unwrap_or(1.0).clamp(0.25, 1.0);
@@ -198,8 +202,8 @@ fn estimate_speech(request: &RequestView<'_>) -> WorstCaseUsage {
     }
 }
 
-/// Returns the worst-case usage of a request with audio input. A token-priced model uses up to 20 input tokens per
-/// second of audio, and speech stays below 10 text tokens per second.
+/// Returns the worst-case usage of a transcription or translation request. Assumes 20 input tokens and 10 output tokens
+/// per second of audio, which are upper bounds for token-priced models.
 fn estimate_audio_input(request: &RequestView<'_>) -> WorstCaseUsage {
     let milliseconds = request.attachments.milliseconds;
     WorstCaseUsage {
@@ -211,7 +215,8 @@ fn estimate_audio_input(request: &RequestView<'_>) -> WorstCaseUsage {
     }
 }
 
-/// Returns the worst-case usage of a realtime response, which takes the entire conversation as input again.
+/// Returns the worst-case usage of one response in a realtime session. The entire conversation so far counts as input
+/// for each response.
 fn estimate_realtime(request: &RequestView<'_>) -> WorstCaseUsage {
     WorstCaseUsage {
         prompt: request.text_tokens().saturating_add(request.attachments.tokens),
@@ -229,8 +234,8 @@ fn estimate_rerank(request: &RequestView<'_>) -> WorstCaseUsage {
     WorstCaseUsage { amount: searches, prompt: pairs.iter().sum(), ..WorstCaseUsage::exactly(1) }
 }
 
-/// Returns the worst-case usage of a score request. A single left-hand text is paired with every right-hand text, and
-/// multiple left-hand texts are paired one to one.
+/// Returns the worst-case usage of a `/score` request, which compares pairs of texts. A single query is paired with
+/// every document, so its tokens count once per document. Multiple queries are paired with the documents one to one.
 fn estimate_score(request: &RequestView<'_>) -> WorstCaseUsage {
     let side = |names: &[&str]| names.iter().flat_map(|name| request.tokens_per_text(name)).collect::<Vec<u64>>();
     let left = side(&["text_1", "queries", "data_1"]);
@@ -242,7 +247,8 @@ fn estimate_score(request: &RequestView<'_>) -> WorstCaseUsage {
     }
 }
 
-/// Returns the worst-case usage of an OCR request. Mistral accepts documents of up to 1,000 pages.
+/// Returns the worst-case usage of an OCR request. Unless the input is a single image or the request lists its pages,
+/// assumes 1,000 pages, the most that Mistral accepts.
 fn estimate_ocr(request: &RequestView<'_>) -> WorstCaseUsage {
     let is_image = request.value("document").is_some_and(|document| document["type"] == "image_url");
     let amount = if is_image { 1 } else { request.length("pages").filter(|pages| *pages > 0).unwrap_or(1_000) };

@@ -8,10 +8,12 @@ use crate::json;
 use crate::tokens::{Meter, Tokenizer};
 use serde_json::Value;
 
-/// The largest plausible quantity of any unit in one request. In milliseconds, this is 277 hours.
+/// The largest plausible quantity of any billing unit (images, characters, milliseconds and so on) in one request. For
+/// audio, this is 277 hours.
 const AMOUNT_MAX: u64 = 1_000_000_000;
 
-/// The input of a request other than its text.
+/// The size of the request input that is not in the JSON text: uploaded files, audio, and conversation history stored
+/// at the provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attachments {
     /// The number of files in the form.
@@ -20,12 +22,13 @@ pub struct Attachments {
     pub milliseconds: u64,
     /// Whether the duration was estimated from the file size.
     pub is_duration_estimated: bool,
-    /// The number of conversation tokens stored at the provider.
+    /// The number of tokens in a realtime session's earlier conversation, which the provider stores and counts as
+    /// input.
     pub tokens: u64,
 }
 
-/// The view of a request from which an endpoint type computes its reservation. If a field is duplicated, the value that
-/// requests more is used.
+/// Gives access to a request's fields for estimating its worst-case usage. If a field appears more than once, the
+/// accessors generally choose the value that leads to the higher estimate.
 pub(super) struct RequestView<'a> {
     kind: &'static EndpointKind,
     members: Members<'a>,
@@ -35,9 +38,10 @@ pub(super) struct RequestView<'a> {
 
 /// The worst-case usage to reserve for a request.
 pub(super) struct WorstCaseUsage {
-    /// The quantity in the endpoint type's unit.
+    /// The maximum quantity in the endpoint's billing unit, e.g. the number of images or milliseconds of audio.
     pub(super) amount: u64,
-    /// The quantity to charge if the response reports none, provided that the request determines it.
+    /// The exact quantity in the endpoint's billing unit, if the request alone determines it. It is charged if the
+    /// response reports no quantity.
     pub(super) known_amount: Option<u64>,
     /// The number of text input tokens.
     pub(super) prompt: u64,
@@ -74,7 +78,8 @@ impl RequestView<'_> {
         ImageOptions::parse(self.image_option("size").as_deref(), self.image_option("quality").as_deref())
     }
 
-    /// Returns the largest value of a numeric field. Numbers from a form are quoted.
+    /// Returns the value of the numeric field `name`, or the largest value if the field is duplicated. Also accepts
+    /// quoted numbers, which come from forms.
     pub(super) fn number(&self, name: &str) -> Option<f64> {
         let numbers = self.raw_values(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
         numbers.filter(|number| number.is_finite()).reduce(f64::max)
@@ -120,14 +125,16 @@ impl RequestView<'_> {
 pub struct UsageEstimate {
     /// The endpoint type.
     pub kind: &'static EndpointKind,
-    /// The worst-case usage, excluding any output that is bounded by an output token limit.
+    /// The worst-case usage of the request. For an endpoint that has an output token limit such as `max_tokens`, the
+    /// output tokens are not included.
     pub worst_case: Usage,
     known_amount: Option<u64>,
     text_tokens: u64,
 }
 
 impl UsageEstimate {
-    /// Estimates the usage of a request whose outline has already been parsed.
+    /// Estimates the usage of a request to the endpoint `kind`. `body` must already have been validated by
+    /// `parse_outline`.
     pub fn new(kind: &'static EndpointKind, body: &[u8], tokenizer: Tokenizer, attachments: Attachments) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
         let request = RequestView { kind, members, tokenizer, attachments };

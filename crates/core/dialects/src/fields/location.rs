@@ -9,7 +9,7 @@ use std::rc::Rc;
 /// The state shared by all locations in one request.
 #[derive(Debug, Default)]
 pub(super) struct ParseContext {
-    /// The paths of the fields that were not consumed.
+    /// The paths of the request fields that are omitted from the translated request.
     pub(super) omitted: RefCell<Vec<String>>,
     pub(super) value_index: ValueIndex,
 }
@@ -21,7 +21,8 @@ pub(super) enum PathSegment<'a> {
     Element(usize),
 }
 
-/// The location of a value, displayed as a path. The path of the request itself is empty.
+/// The position of a JSON value within a request, which is displayed as a path such as `messages[0].content`. The
+/// request's root has an empty path.
 #[derive(Clone, Debug)]
 pub(super) struct ValueLocation<'a> {
     parent: Option<Rc<Self>>,
@@ -31,7 +32,8 @@ pub(super) struct ValueLocation<'a> {
 }
 
 impl<'a> ValueLocation<'a> {
-    /// Creates the location of a standalone value with the given path.
+    /// Creates the location of a value that has no parent, with a new parse context. `ends` is the index of where the
+    /// values nested in it end.
     pub(super) fn root(path: String, ends: ValueIndex) -> Self {
         let whole = Rc::new(ParseContext { value_index: ends, ..ParseContext::default() });
         Self { parent: None, segment: PathSegment::Member(path.into()), depth: 0, context: whole }

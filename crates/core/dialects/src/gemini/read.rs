@@ -10,7 +10,8 @@ use crate::error::Error;
 use crate::fields::{Fields, JsonNode, type_error};
 use crate::signatures;
 
-/// Parses a complete request.
+/// Parses a complete Gemini `generateContent` request into the format-independent `Request`, for translation to another
+/// API format.
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
@@ -102,7 +103,8 @@ fn parse_content(
     Ok(())
 }
 
-/// Returns whether a part is a step of a tool that Google runs. The text parts contain the outcome of such steps.
+/// Returns whether `part` is a call or result of a tool that runs on Google's servers, such as code execution. These
+/// parts can be dropped in translation, because the text parts contain their outcome.
 fn is_hosted(part: &JsonNode<'_>) -> bool {
     let Ok(mut fields) = part.proto_fields() else { return false };
     ["executableCode", "codeExecutionResult", "toolCall", "toolResponse"].iter().any(|name| fields.take(name).is_some())

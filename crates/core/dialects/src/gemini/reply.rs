@@ -13,14 +13,16 @@ pub(crate) struct Writer {
     /// The open tool call, which is buffered because Gemini sends each call as a single part.
     call: Option<BlockContent>,
     is_thinking: bool,
-    /// The unsigned reasoning text, buffered until it is attached to the next tool call.
+    /// The reasoning text for which the provider sent no signature. It is buffered and then encoded in the next tool
+    /// call's `thoughtSignature`, so that the client sends it back in its next request.
     reasoning: String,
     stop: Option<StopReason>,
     usage: Option<Usage>,
     framing: Framing,
 }
 
-/// The framing that separates the elements of a stream.
+/// Writes the delimiters around the chunks of a Gemini stream, which is either a JSON array or a sequence of
+/// server-sent events.
 #[derive(Debug)]
 pub struct Framing {
     is_array: bool,
@@ -121,7 +123,8 @@ impl Writer {
         self.framing.end(out);
     }
 
-    /// Returns the number of bytes buffered for unsigned reasoning and for the open tool call.
+    /// Returns the number of bytes that this writer is holding back: the arguments of the unfinished tool call, and the
+    /// reasoning text that will be attached to a tool call.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.reasoning.len() + self.call.as_ref().map_or(0, |call| call.text.len())
     }
@@ -146,7 +149,8 @@ impl Writer {
     }
 }
 
-/// Stores the preceding reasoning in the signature of a tool call that has no signature.
+/// If the tool call `call` has no signature, moves the preceding `reasoning` text into its signature. Gemini clients
+/// send signatures back, so the reasoning is available again in the next request.
 fn attach_reasoning(call: &mut BlockContent, reasoning: &mut String) {
     if call.signature.is_none() && !reasoning.is_empty() {
         call.signature = Some(signatures::encode_reasoning(&std::mem::take(reasoning)));

@@ -11,7 +11,8 @@ use std::fmt;
 /// The maximum nesting depth, which bounds recursion. Real schemas are never deeper.
 const DEPTH_MAX: usize = 64;
 
-/// The position of a value. It is formatted only for an error, because a long name would otherwise be copied for every value below it.
+/// The path of a value within a schema, as a linked list. It is formatted only when an error occurs, because building a
+/// string for every value would copy long field names repeatedly.
 #[derive(Clone, Copy)]
 enum Path<'a> {
     Root(&'a str),

@@ -16,7 +16,8 @@ pub(crate) struct Reader {
     searches: Searches,
     /// The model that generates the response.
     model: Option<String>,
-    /// The seed for generating tool call IDs that Gemini does not provide.
+    /// A string that is included in the IDs generated for tool calls that Gemini returns without an ID, to make the IDs
+    /// unique to this response.
     seed: String,
 }
 
@@ -173,7 +174,8 @@ fn parse_stop(reason: &str, has_tools: bool) -> StopReason {
     }
 }
 
-/// Parses a Gemini error body.
+/// Parses a Gemini error body. Pass 0 as `status` for an error that arrived inside a successful response, so that the
+/// HTTP status is taken from the body.
 pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct ErrorEnvelope {

@@ -19,7 +19,7 @@ pub(super) struct Calls {
 #[derive(Debug, Default)]
 struct ToolCalls {
     ids: Vec<String>,
-    /// The index before which every call has a result.
+    /// The index in `ids` at which to start searching for a call without a result. All earlier calls already have one.
     first_pending: usize,
 }
 
@@ -48,7 +48,8 @@ impl Calls {
     }
 }
 
-/// Builds the ID of a call and its result from the tool name and the call's position among the calls of that tool.
+/// Generates the ID `call_NAME_N` for the `nth` call of the tool `name`, counting from 0. The call's result gets the
+/// same ID.
 fn nth_id(name: &str, nth: usize) -> String {
     format!("call_{name}_{nth}")
 }

@@ -45,7 +45,8 @@ struct ModalityCount {
     token_count: Option<u64>,
 }
 
-/// The grounding metadata of a response.
+/// The `groundingMetadata` of a Gemini response, which lists the searches that the model ran. It is used to bill those
+/// searches.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Grounding {
@@ -53,7 +54,7 @@ pub(super) struct Grounding {
     web_search_queries: Option<Vec<String>>,
     #[serde(default, deserialize_with = "lenient")]
     image_search_queries: Option<Vec<String>>,
-    /// The queries sent to document stores.
+    /// The queries that the model sent to document stores, which are billed as file searches.
     #[serde(default, deserialize_with = "lenient")]
     retrieval_queries: Option<Vec<String>>,
     #[serde(default, deserialize_with = "lenient")]

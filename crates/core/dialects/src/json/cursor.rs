@@ -51,12 +51,13 @@ impl<'a> Cursor<'a> {
         Some(rest[blanks])
     }
 
-    /// Returns `Some` if only whitespace remains.
+    /// Checks that the input has been fully read. Returns `Some(())` if only whitespace remains, and `None` otherwise.
     pub(crate) fn end(mut self) -> Option<()> {
         self.peek().is_none().then_some(())
     }
 
-    /// Traverses an object. `member` must consume the value that follows each name.
+    /// Parses a JSON object and calls `member` with each field name. `member` must consume the field's value. Returns
+    /// `None` if the JSON is invalid or `member` fails.
     pub(crate) fn object(&mut self, mut member: impl FnMut(&mut Self, RawString<'a>) -> Option<()>) -> Option<()> {
         self.list(b'{', |cursor| {
             let name = cursor.name()?;
@@ -64,7 +65,8 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// Traverses an array. `element` must consume each value.
+    /// Parses a JSON array and calls `element` for each element, which it must consume. Returns `None` if the JSON is
+    /// invalid or `element` fails.
     pub(crate) fn array(&mut self, element: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
         self.list(b'[', element)
     }
@@ -90,7 +92,8 @@ impl<'a> Cursor<'a> {
         self.value_with(|_, at| at)
     }
 
-    /// Works like [`Self::value`], but jumps to the end of the value if `ends` has recorded it.
+    /// Consumes a value and returns its raw text, like [`Self::value`]. If the index `ends` has the value's length, the
+    /// value is skipped without being scanned.
     pub(crate) fn value_indexed(&mut self, ends: &ValueIndex) -> Option<&'a str> {
         self.peek()?;
         let Some(length) = ends.length(self.rest()) else { return self.value() };
@@ -219,7 +222,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// A stack of open containers, stored as one bit per level that is set for objects. Few values need more than one word.
+/// A stack of the open JSON objects and arrays, stored as one bit per nesting level: 1 for an object and 0 for an
+/// array. Few values are nested deeply enough to need more than one `u64`.
 #[derive(Debug, Default)]
 struct ContainerStack {
     depth: usize,
@@ -255,7 +259,8 @@ fn closing_bracket(open: u8) -> u8 {
 
 /// Returns the number of bytes before the first quote, backslash or control character.
 fn plain_prefix_len(bytes: &[u8]) -> usize {
-    /// The number of words to scan inline. Most strings end within this range, where a `memchr` call would be slower.
+    /// The number of 8-byte words to scan before falling back to `memchr`. Most strings end within these words, and
+    /// `memchr` is slower for such short strings.
     const INLINE_WORDS: usize = 8;
     let words = bytes.as_chunks::<8>().0.iter().take(INLINE_WORDS);
     for (at, &word) in words.enumerate() {
@@ -283,14 +288,15 @@ fn has_control(bytes: &[u8]) -> bool {
 
 const LOW_BITS: u64 = u64::MAX / 0xff;
 
-/// Sets the high bit of the first quote, backslash or control character in `word`. Later bytes may be marked
-/// incorrectly.
+/// Returns a mask whose lowest set bit is the high bit of the first quote, backslash or control character among the
+/// eight bytes of `word`. The bits for later bytes may be false positives.
 fn special_mask(word: u64) -> u64 {
     let is = |byte: u8| less_than_mask(word ^ (LOW_BITS * u64::from(byte)), 1);
     (less_than_mask(word, b' ') | is(b'"') | is(b'\\')) & (LOW_BITS << 7)
 }
 
-/// Sets the high bit of the first byte that is less than `than`, which must be at most 128.
+/// Returns a mask in which the high bit of a byte is set for the first byte of `word` that is less than `than`. `than`
+/// must be at most 128.
 ///
 /// The marks on later bytes and all other bits are unreliable. Source: S. E. Anderson, "Bit Twiddling Hacks", on
 /// finding a byte less than n.

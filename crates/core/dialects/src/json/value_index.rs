@@ -3,14 +3,16 @@
 
 use super::Cursor;
 
-/// The minimum length of an indexed value. Scanning a shorter value is as fast as looking it up.
+/// The minimum length in bytes of a JSON value that is added to the index. Scanning a shorter value is as fast as
+/// looking it up.
 const BYTES_MIN: usize = 48;
 
 /// The maximum depth of an indexed value. No API format nests its text deeper, and the limit bounds the index size for
 /// arbitrarily nested input.
 const DEPTH_MAX: usize = 10;
 
-/// The start address and length of each indexed value, in input order.
+/// An index of the long values in a JSON text, which lets a parser skip them without rescanning. Each entry is a
+/// value's start address and length in bytes, in input order.
 #[derive(Debug, Default)]
 pub(crate) struct ValueIndex(Vec<(usize, usize)>);
 

@@ -2,19 +2,24 @@
 
 use super::{Input, Item, Shape};
 
-/// The maximum depth of a list that has its own limit, as in `messages[].content` and `tools[].functionDeclarations`.
+/// The deepest nesting level at which the scanner looks for arrays with a limit on their element count, such as
+/// `messages[].content` and `tools[].functionDeclarations`.
 const LISTS_DEPTH: usize = 4;
 
-/// The maximum number of digits in a token ID. The firewall scans longer numbers, so they cost as much as other values.
+/// The maximum number of digits in a number that is counted as a token ID. Longer numbers count as ordinary JSON
+/// values, because the firewall scans them, which makes them just as costly.
 const TOKEN_ID_DIGITS: usize = 6;
 
-/// The maximum length of a known field name, even if every letter is escaped.
+/// An upper bound on the length in bytes of any field name that the scanner recognizes, even if every letter is written
+/// as a JSON escape.
 const NAME_BYTES_MAX: usize = 128;
 
-/// An item that exceeds its limit, and the field that holds it.
+/// An exceeded limit: the category of JSON elements that has too many, and the name of the request field that contains
+/// them, if known.
 pub(super) type Excess = (Item, Option<&'static str>);
 
-/// The fields whose elements have their own limit, and whether they only count at the top level.
+/// The array fields whose element count is limited. Each entry has the field name, the category that its elements count
+/// as, and whether the field is recognized only at the top level of the request.
 const LISTS: [(&str, Item, bool); 20] = [
     ("messages", Item::Messages, true),
     ("contents", Item::Messages, true),
@@ -38,10 +43,11 @@ const LISTS: [(&str, Item, bool); 20] = [
     ("function_declarations", Item::Tools, false),
 ];
 
-/// An open object or array.
+/// The scanner's state for one JSON object or array whose closing bracket has not been reached yet.
 #[derive(Clone, Copy, Default)]
 struct Level {
-    /// The item that each element counts as, and the name of the field.
+    /// For an array with a limit on its element count, the category that its elements count as and the array's field
+    /// name. `None` for other containers.
     list: Option<(Item, &'static str)>,
     /// Whether the array may be a list of token IDs.
     takes_token_ids: bool,
@@ -53,7 +59,8 @@ struct Scan {
     input: Input,
     shape: Shape,
     depth: usize,
-    /// The levels by depth. Index 0 is the space around the outermost value.
+    /// The state of each open object or array, indexed by nesting depth. Index 0 stands for the top level, outside any
+    /// brackets.
     levels: [Level; LISTS_DEPTH + 1],
 }
 
@@ -93,7 +100,8 @@ pub(super) fn scan(input: Input, text: &[u8]) -> Result<Shape, Excess> {
     Ok(scan.shape)
 }
 
-/// Returns the position of the quote that closes a string, or the length of the text.
+/// Returns the offset of the closing quote of the JSON string whose content starts at `at`, or `text.len()` if the
+/// string is unterminated.
 fn string_end(text: &[u8], mut at: usize) -> usize {
     let mut is_valid = true;
     while let Some(length) = text.get(at..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) {
@@ -118,7 +126,8 @@ impl Scan {
         if *count > self.input.limit(item) { Err((item, field)) } else { Ok(()) }
     }
 
-    /// Counts a value in the innermost level.
+    /// Counts one value of the innermost open object or array, either as a token ID or as an ordinary value. Returns an
+    /// error if a limit is exceeded.
     fn count_value(&mut self, may_be_token_id: bool) -> Result<(), Excess> {
         if let Some(level) = self.levels.get_mut(self.depth) {
             let list = level.list;
@@ -149,7 +158,8 @@ impl Scan {
         Ok(())
     }
 
-    /// Returns what the elements of the array with this name count as.
+    /// Looks up the array field `name` in `LISTS`. Returns the category that its elements count as and the field name,
+    /// or `None` if the array has no limit of its own.
     fn classify_list(&self, name: &[u8]) -> Option<(Item, &'static str)> {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return None;

@@ -6,8 +6,9 @@ use crate::chat::ResponseSummary;
 use crate::json::{self, Cursor, DEPTH_MAX, Field};
 use crate::tokens::TokenSource;
 
-/// Parses an event with the usual structure. For any other event, returns `None` and records nothing, so that the
-/// caller can parse it field by field instead.
+/// Parses a Chat Completions stream event in a single pass and updates `summary`. If the event has an unusual
+/// structure, returns `None` and leaves `summary` unchanged, so that the caller can fall back to the slower
+/// field-by-field parser.
 pub(super) fn read<'a>(text: &'a str, summary: &mut ResponseSummary) -> Option<EventFields<'a>> {
     let mark = summary.output_meter.checkpoint(text.len())?;
     let was_finished = summary.finished;

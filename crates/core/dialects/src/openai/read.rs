@@ -20,7 +20,7 @@ const SERVICE_FIELDS: [&str; 9] = [
     "stream_options",
 ];
 
-/// Parses a complete request.
+/// Parses a Chat Completions request body into the format-independent `Request` that is used for translation.
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
@@ -133,7 +133,8 @@ fn parse_assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(),
     Ok(())
 }
 
-/// Reads a tool call's signature from the location that Google's OpenAI-compatible endpoint uses.
+/// Reads a tool call's reasoning signature from `google.thought_signature` in its `extra_content` object, where
+/// Google's OpenAI-compatible endpoint puts it.
 pub(crate) fn parse_signature(mut extra: Fields<'_>) -> Result<Option<String>, Error> {
     let signature = match extra.object("google")? {
         Some(mut google) => google.text("thought_signature")?,

@@ -96,7 +96,8 @@ impl Writer {
         });
     }
 
-    /// Ends the open block. A tool call without arguments gets `{}`, because arguments must be valid JSON.
+    /// Finishes the content block that is being streamed. If the block is a tool call without arguments, writes `{}` as
+    /// its arguments, because they must be valid JSON.
     fn end_block(&mut self, out: &mut Vec<u8>) {
         if std::mem::replace(&mut self.in_tool, false) && !self.has_arguments {
             self.write_arguments("{}", out);
@@ -157,7 +158,8 @@ impl Writer {
     }
 }
 
-/// Writes a tool call's signature to the location that Google's OpenAI-compatible endpoint uses.
+/// Writes a tool call's reasoning signature to `extra_content.google.thought_signature`, where Google's
+/// OpenAI-compatible endpoint puts it.
 pub(crate) fn write_signature(o: &mut Object<'_>, signature: &str) {
     o.object("extra_content", |o| {
         o.object("google", |o| _ = o.text("thought_signature", signature));

@@ -90,7 +90,8 @@ struct Choice<'a> {
     message: Option<Delta<'a>>,
     #[serde(default, deserialize_with = "lenient")]
     finish_reason: Option<String>,
-    /// The error that ended the choice. Source: openrouter.ai/docs/api/reference/errors-and-debugging.
+    /// The error that the upstream reports when `finish_reason` is `error`. Source:
+    /// openrouter.ai/docs/api/reference/errors-and-debugging.
     #[serde(borrow)]
     error: Option<&'a RawValue>,
 }
@@ -295,7 +296,8 @@ impl Reader {
         at
     }
 
-    /// Ends the open tool call while its arguments are complete and other calls are waiting.
+    /// Closes the tool call that is being streamed if its JSON arguments are complete and another call is queued behind
+    /// it. Repeats this for each following call.
     fn end_complete_calls(&mut self, out: &mut Vec<Event>) {
         while let Some(open) = self.sequencer.open_key().filter(|_| self.sequencer.has_waiting()) {
             if !self.calls[open as usize].arguments.is_complete() {
@@ -315,7 +317,8 @@ fn parse_stop(reason: &str) -> StopReason {
     }
 }
 
-/// Parses an OpenAI error body.
+/// Converts an OpenAI error body to a `Failure`. Pass 0 as `status` if the error has no HTTP status, as in a stream
+/// event, to derive the status from the error code.
 pub(crate) fn parse_error(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct ErrorEnvelope {

@@ -53,7 +53,8 @@ pub(super) struct EventFields<'a> {
 }
 
 impl<'a> EventFields<'a> {
-    /// Records a field. The last duplicate wins.
+    /// Stores `raw` as the JSON value of `field`. If the field appears more than once in the event, the last value
+    /// wins.
     pub(super) fn record(&mut self, field: ResponseField, raw: &'a str) {
         match field {
             ResponseField::Choices => self.has_no_choice = is_empty_array(raw),
@@ -79,8 +80,8 @@ pub fn read(body: &[u8], summary: &mut ResponseSummary) -> bool {
     true
 }
 
-/// Records one stream event in `summary` and returns which part of the event to forward to the client. `injected`
-/// indicates that only the gateway, and not the client, requested usage.
+/// Records one stream event in `summary` and returns whether to forward, edit or discard the event. `injected` means
+/// that the gateway requested token usage and the client did not, so usage is hidden from the client.
 pub fn read_event(data: &[u8], injected: bool, summary: &mut ResponseSummary) -> EventAction {
     if data == b"[DONE]" {
         summary.done = true;

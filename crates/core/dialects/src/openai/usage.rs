@@ -12,11 +12,13 @@ enum UsageField {
     Total,
     PromptDetails,
     CompletionDetails,
-    /// The count of cached tokens that `DeepSeek` reports.
+    /// The `prompt_cache_hit_tokens` field, in which `DeepSeek` reports the number of cached input tokens.
     CacheHits,
-    /// Perplexity's search context size. Perplexity performs a search for every request.
+    /// Perplexity's `search_context_size` field. Its presence counts as one web search, because Perplexity searches for
+    /// every request.
     SearchSize,
-    /// Perplexity's search count for a request that searches more than once.
+    /// Perplexity's `num_search_queries` field, which gives the number of web searches when a request needed more than
+    /// one.
     Searches,
 }
 
@@ -108,13 +110,14 @@ fn record_media_tokens(media: &mut MediaTokens, tokens: u64, is_output: bool) {
     *counter = u32::try_from(tokens).unwrap_or(u32::MAX);
 }
 
-/// Whether a chunk carries audio. Text cannot contain these bytes, because its quotes are escaped.
+/// Returns whether a stream chunk contains audio, by searching its bytes for `"audio":{`. Generated text cannot cause a
+/// false match, because quotes inside JSON strings are escaped.
 pub(crate) fn has_audio(data: &[u8]) -> bool {
     static AUDIO: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"audio\":{"));
     AUDIO.find(data).is_some()
 }
 
-/// Returns the reasoning tokens that `completion` does not include. xAI counts these tokens only in the total
+/// Returns the number of reasoning tokens that the upstream counted in `total` but not in `completion`, as xAI does
 /// (github.com/vercel/ai/pull/12425).
 pub(crate) fn extra_reasoning_tokens(prompt: u64, completion: u64, total: u64, reasoning: u64) -> u64 {
     total.saturating_sub(prompt.saturating_add(completion)).min(reasoning)
@@ -127,8 +130,8 @@ pub(crate) fn record_tier(raw: &str, extras: &mut BillingExtras) {
     }
 }
 
-/// Records a web search if the response contains a URL citation. Text cannot contain the search pattern, because its
-/// quotes are escaped.
+/// Records one web search in `extras` if none is recorded yet and `data` contains `"url_citation"`. Generated text
+/// cannot cause a false match, because quotes inside JSON strings are escaped.
 pub(crate) fn record_citations(data: &[u8], extras: &mut BillingExtras) {
     static CITATION_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"url_citation\""));
     if extras.hosted.web_searches == 0 && CITATION_FINDER.find(data).is_some() {

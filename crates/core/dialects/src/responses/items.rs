@@ -60,7 +60,8 @@ fn is_reference(item: &JsonNode<'_>) -> bool {
     type_field(item).as_deref() == Some("item_reference")
 }
 
-/// Derives the response ID from the ID of an item that this gateway generated.
+/// Returns the ID of the response that an output item belongs to, given an item ID that this gateway generated. For
+/// example, `msg_abc_0` gives `resp_abc`.
 pub fn response_id(id: &str) -> Option<String> {
     let (_, rest) = id.split_once('_')?;
     let (seed, _) = rest.rsplit_once('_')?;
@@ -102,8 +103,8 @@ pub fn resolve_references(body: &[u8], known: &BTreeMap<String, String>, bytes_m
     failed.map_or(Ok(written), Err)
 }
 
-/// Returns the items of a request in the form in which they are stored and listed. Each item has an ID and a type, and
-/// message content is an array of parts.
+/// Returns the `input` items of a Responses request as JSON strings, normalized for storing and listing. Each item gets
+/// a type and an ID, which is generated from `seed` if missing, and message content becomes an array of parts.
 ///
 /// # Errors
 /// Returns an error if the body or its `input` is malformed.
@@ -145,7 +146,8 @@ fn normalize_item(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
     }))
 }
 
-/// Returns the error for a request whose item references stand for more than `bytes_max` bytes.
+/// Returns the error for a request that would exceed `bytes_max` bytes once its `item_reference` items are replaced by
+/// the stored items.
 pub fn too_many_references(bytes_max: usize) -> Error {
     let message =
         format!("With the items that it refers to, the request exceeds {bytes_max} bytes. Refer to fewer items.");

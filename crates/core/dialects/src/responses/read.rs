@@ -17,10 +17,12 @@ pub(super) const REDACTED_PREFIX: &str = "redacted:";
 /// The separator between a namespace and the name of a function in it.
 pub(super) const NAMESPACE_SEPARATOR: &str = "__";
 
-/// The argument name of a function that replaces a custom tool with text input.
+/// The name of the single string argument of the function tool that a custom (free-form text) tool is converted to
+/// during translation.
 pub(super) const CUSTOM_TOOL_ARG: &str = "input";
 
-/// The item types for steps of tools that OpenAI runs.
+/// The `type` values of the input items that record the activity of tools that OpenAI runs itself, such as web search.
+/// These items are dropped during translation.
 const HOSTED_ITEMS: [&str; 7] = [
     "web_search_call",
     "file_search_call",
@@ -31,7 +33,8 @@ const HOSTED_ITEMS: [&str; 7] = [
     "mcp_list_tools",
 ];
 
-/// The parameter schema of a function that replaces a custom tool with text input.
+/// The JSON Schema of the function tool that a custom (free-form text) tool is converted to during translation. It has
+/// a single string argument.
 const CUSTOM_TOOL_SCHEMA: &str = r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;
 
 /// The fields that concern only OpenAI's own service or the gateway's response store and do not affect the model's
@@ -51,7 +54,7 @@ const SERVICE_FIELDS: [&str; 12] = [
     "stream_options",
 ];
 
-/// Parses a complete request.
+/// Parses a Responses request body into the format-independent `Request` that is used for translation.
 ///
 /// # Errors
 /// Returns an error that names the first field that cannot be translated.
@@ -99,7 +102,9 @@ pub(crate) fn parse_request(body: &str) -> Result<Request, Error> {
     Ok(request)
 }
 
-/// Reads a tool. `repeat` checks the bytes of a namespace before they are copied into each of its functions.
+/// Parses one element of `tools` and adds its functions to `request`. A namespace's name and description are copied
+/// into each of its functions, so `repeat` is called with the size in bytes of each copy and can reject excessive
+/// growth.
 fn parse_tool(
     request: &mut Request,
     tool: &JsonNode<'_>,

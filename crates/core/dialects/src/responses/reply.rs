@@ -324,7 +324,8 @@ fn write_response(
     };
 }
 
-/// The request fields that a response echoes, with their default values.
+/// The request fields that a Responses API response repeats. Each is paired with the JSON value to use if the request
+/// omits the field.
 const ECHOED_FIELDS: [(&str, &str); 13] = [
     ("instructions", "null"),
     ("max_output_tokens", "null"),
@@ -351,7 +352,7 @@ pub fn echoed_fields(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<
     echo.chain([("previous_response_id", previous), ("store", is_kept.to_string())]).collect()
 }
 
-/// Returns the names of a request's tool namespaces and the names of its custom tools.
+/// Returns `(namespace names, custom tool names)` from the `tools` array of a Responses request.
 pub fn tool_names(body: &[u8]) -> (Vec<String>, Vec<String>) {
     #[derive(Deserialize)]
     struct ToolsField {
@@ -457,7 +458,8 @@ fn part_event(block: &Block, suffix: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the event name prefix for a block's text, and the field that contains the text in the `done` event.
+/// Returns the event name prefix used to stream the text of `block`, such as `response.output_text`, and the name of
+/// the field that holds the full text in the `.done` event. Returns `None` for redacted reasoning.
 fn text_event(block: &Block) -> Option<(&'static str, &'static str)> {
     match block {
         Block::Text => Some(("response.output_text", "text")),
@@ -472,7 +474,8 @@ fn write_error(o: &mut Object<'_>, code: &str, message: &str) {
     o.text("type", code).text("code", code).text("message", message).null("param");
 }
 
-/// Returns the error event that ends a failed passthrough stream.
+/// Returns the SSE `error` event that ends a failed Responses stream that was being forwarded without translation.
+/// `sequence` is the event's sequence number.
 pub fn error_event(failure: &Failure, sequence: u64) -> String {
     let code = failure.code.as_deref().unwrap_or("server_error");
     let text = object_text(|o| {

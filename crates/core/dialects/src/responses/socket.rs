@@ -9,7 +9,8 @@ use crate::fields::{Fields, Members};
 use crate::json_writer::{object_text, quoted};
 use simdutf8::basic::from_utf8;
 
-/// The longest `stream_id`. Every event of a response repeats it.
+/// The maximum length of a `stream_id` in bytes. The length is limited because every event of a response repeats the
+/// ID.
 const STREAM_ID_BYTES_MAX: usize = 1_024;
 
 /// A parsed `response.create` event.
@@ -23,7 +24,8 @@ pub struct CreateEvent {
     pub previous_response_id: Option<String>,
     /// Whether the response should be stored beyond the lifetime of the connection.
     pub store: bool,
-    /// Whether to call the model. If `false`, the event only sets up the state that the next request continues from.
+    /// Whether to call the model. If `false`, the event only adds its input to the conversation, which a later request
+    /// can continue.
     pub generates: bool,
     /// The equivalent HTTP request body, with streaming enabled.
     pub body: String,
@@ -62,8 +64,9 @@ impl CreateEvent {
         Ok(Self { stream_id, model, previous_response_id: previous, store, generates, body })
     }
 
-    /// Prepends the conversation `items` that the connection keeps to the request's input. `kept` is the stored
-    /// response that these items continue, if any.
+    /// Prepends `items`, a JSON array of the earlier conversation items held by this WebSocket connection, to the
+    /// request's input. `kept` is the ID of the stored response that precedes those items, if any, and becomes
+    /// `previous_response_id`.
     ///
     /// # Errors
     /// Returns an error if the request's input is malformed.
@@ -78,7 +81,8 @@ impl CreateEvent {
     }
 }
 
-/// Returns the items of a request and its response as one JSON array.
+/// Returns a JSON array of the input items of `request` followed by the response's `output` items, or `None` if the
+/// request is malformed.
 pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
     let whole = items::prepend_history(request, &[]).ok()?;
     let mut all = items::split(Fields::parse("", &whole).ok()?.take("input")?).ok()?;
@@ -86,20 +90,20 @@ pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
     Some(items::join(&all))
 }
 
-/// The effect of a stream event on the connection's state.
+/// What a Responses stream event means for the conversation history that a WebSocket connection keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventEffect {
-    /// An output item is complete.
+    /// An output item is complete. The payload is the item's JSON.
     Item(String),
     /// The response is complete. Contains the response ID and any output items that the event repeats.
     End(String, Vec<String>),
-    /// The response failed, and the event has no HTTP status.
+    /// The stream reported an `error` event that has no `status` field with an HTTP status code.
     Error,
     /// The event does not affect the state.
     Other,
 }
 
-/// Classifies a stream event.
+/// Determines whether a Responses stream event completes an output item, completes the response or reports an error.
 pub fn classify_event(event: &str) -> EventEffect {
     let read = || {
         let mut top = Fields::parse("", event).ok()?;
@@ -124,7 +128,8 @@ pub fn with_stream_id(mut event: String, stream_id: Option<&str>) -> String {
     event
 }
 
-/// Returns the stream events for a response that does not call a model.
+/// Returns the `response.created` and `response.completed` events of an empty response. They are sent for a request
+/// that does not call a model (`generate: false`).
 pub fn empty_response_events(id: &str, model: &str, created_s: u64) -> [String; 2] {
     [(0, "response.created", "in_progress"), (1, "response.completed", "completed")].map(|(number, name, status)| {
         object_text(|o| {

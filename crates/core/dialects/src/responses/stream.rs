@@ -13,7 +13,8 @@ pub(crate) struct Reader {
     has_started: bool,
     /// The output index and type of the open block.
     open: Option<(u64, BlockKind)>,
-    /// The index of the most recent part of the open reasoning block.
+    /// The `summary_index` of the latest text in the open reasoning block. When the index changes, a blank line is
+    /// inserted to separate the summary parts.
     part: u64,
     /// Whether the open block has any content yet.
     has_text: bool,

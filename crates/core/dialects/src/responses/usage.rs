@@ -60,7 +60,7 @@ pub(super) struct ToolUsage {
     web_search: Option<Searches>,
 }
 
-/// The sum over all calls of the image generation tool.
+/// The token usage of the image generation tool, totaled over all of its calls in one response.
 #[derive(Clone, Copy, Deserialize)]
 struct ImageTokens {
     #[serde(default, deserialize_with = "lenient")]
@@ -151,12 +151,13 @@ struct Environment {
 pub(super) struct HostedTools {
     extras: BillingExtras,
     containers: Vec<String>,
-    /// The calls to the models that generated SVG images.
+    /// The token usage of the text models that generated SVG images, stored as sub-calls.
     svg_usage: Usage,
 }
 
 impl HostedTools {
-    /// Records a completed output item.
+    /// Counts a completed output item toward the response's billable usage if the item is a call to a provider-run
+    /// tool.
     pub(super) fn record(&mut self, call: HostedCall) {
         let hosted = &mut self.extras.hosted;
         match call.r#type.as_str() {
@@ -191,7 +192,8 @@ impl HostedTools {
         }
     }
 
-    /// Returns the total usage that the provider reported. `class` is the service tier.
+    /// Combines the response's token `counts`, its reported `tools` usage and the recorded tool calls into one `Usage`.
+    /// `class` is the service tier. Returns `None` if the provider reported no input token count.
     pub(super) fn usage(&self, counts: Option<Counts>, tools: Option<ToolUsage>, class: Option<&str>) -> Option<Usage> {
         let counts = counts?;
         let tools = tools.unwrap_or_default();

@@ -3,24 +3,27 @@
 use super::is_data;
 use std::ops::Range;
 
-/// The minimum number of digits in a number that is scanned.
+/// The minimum number of digits that a JSON integer must have to be passed to the text visitor. Shorter numbers cannot
+/// identify a person.
 const DIGITS_MIN: usize = 7;
 
-/// The texts of a body in order, with the objects and arrays that contain them.
+/// A flat index of a JSON body: its strings and long integers in order (`tokens`), and the objects and arrays that
+/// contain them (`frames`).
 #[derive(Debug)]
 pub(super) struct Outline {
     pub(super) tokens: Vec<Token>,
     pub(super) frames: Vec<Frame>,
 }
 
-/// A string or a number.
+/// A field name, string value or long integer found in a JSON body.
 #[derive(Debug)]
 pub(super) struct Token {
     /// The byte range of the token, including any quotes.
     pub(super) range: Range<usize>,
     pub(super) value: Value,
     pub(super) frame: usize,
-    /// The byte range of the name of the token's field. For an array element, this is the array's field.
+    /// The byte range of the name of the field whose value is this token. For an array element, it is the name of the
+    /// field that holds the array.
     pub(super) member: Option<Range<usize>>,
 }
 
@@ -31,29 +34,32 @@ pub(super) enum Value {
     Number,
 }
 
-/// An object or array, with the context that its fields provide. An array inherits the context of its enclosing object.
+/// A JSON object or array, with what its fields reveal about the texts inside it, such as their `type` or tool name. An
+/// array inherits this context from its enclosing object.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame {
     parent: usize,
     is_object: bool,
-    /// The byte range of the name of the field that contains this frame.
+    /// The byte range of the name of the field whose value is this object or array.
     member: Option<Range<usize>>,
-    /// Whether the frame is application data rather than provider-defined structure.
+    /// Whether this object or array is arbitrary application data, such as tool call arguments or tool results, rather
+    /// than structure defined by the provider's API.
     pub(super) is_data: bool,
-    /// Whether the frame describes an image or a file.
+    /// Whether this JSON object or array describes an image or a file.
     pub(super) is_media: bool,
-    /// Whether the frame or one of its ancestors is model reasoning.
+    /// Whether this JSON object or array is, or is nested in, a block of model reasoning.
     pub(super) is_reasoning: bool,
     pub(super) has_signature: bool,
     pub(super) type_range: Option<Range<usize>>,
     pub(super) media_type: Option<Range<usize>>,
     pub(super) name: Option<Range<usize>>,
-    /// The byte range of the tool name, if the frame is part of a tool call's arguments.
+    /// The byte range of the tool name, if this object or array is part of a tool call's arguments.
     pub(super) tool: Option<Range<usize>>,
 }
 
 impl Outline {
-    /// Builds the outline of `body`. If `is_data` is set, the entire body is treated as application data.
+    /// Scans the JSON text `body` and records where its strings, long integers, objects and arrays are. If `is_data` is
+    /// set, the entire body is treated as application data, like tool call arguments.
     pub(super) fn build(body: &str, is_data: bool) -> Self {
         let bytes = body.as_bytes();
         let mut outline = Self { tokens: Vec::new(), frames: vec![Frame { is_data, ..Frame::default() }] };
@@ -126,7 +132,8 @@ impl Outline {
         self.tokens.push(Token { range: at, value, frame, member });
     }
 
-    /// Propagates the context of each frame to its children.
+    /// Copies context, such as the tool name and the reasoning flag, from each JSON object or array to the ones nested
+    /// in it.
     fn inherit(&mut self, body: &str) {
         for at in 1..self.frames.len() {
             let parent = self.frames[self.frames[at].parent].clone();

@@ -42,14 +42,16 @@ pub struct TextChunks {
     pub tools: Vec<(u64, u64, String)>,
     /// The texts that end with this event.
     pub ended: EndedTexts,
-    /// The index of the block that the event starts (`true`) or ends (`false`), in formats that have blocks.
+    /// The content block boundary in this event, as `(block index, is_start)`. `is_start` is `true` if the event opens
+    /// the block and `false` if it closes it. Only set for Anthropic streams.
     pub block: Option<(u64, bool)>,
 }
 
-/// The texts that receive no more chunks after an event.
+/// Specifies which streamed texts are complete after a stream event, meaning that they will receive no more chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndedTexts {
-    /// All texts without a chunk in this event end. If the event has no chunks, all texts continue.
+    /// Every streamed text that has no chunk in this event is complete. As an exception, an event without any chunks
+    /// completes no texts.
     #[default]
     Others,
     /// All texts of the given choice end.
@@ -301,8 +303,8 @@ fn find_gemini_chunks(event: &str, found: &mut TextChunks) {
     }
 }
 
-/// Builds an event that contains the remainder of a text. The event is modeled on `last`, the previous event with a
-/// chunk of that text.
+/// Builds a stream event that delivers `text` as a further chunk of the streamed text `text_id`, e.g. to release text
+/// that was held back. `last`, the previous event with a chunk of that text, serves as the template.
 pub fn remainder_event(wire: Wire, last: &str, text_id: TextId, text: &str) -> String {
     let TextId { choice, part, kind: what } = text_id;
     match wire {

@@ -29,7 +29,7 @@ pub(crate) fn hasher() -> HighwayHasher {
     HighwayHasher::new(*KEY)
 }
 
-/// A fixed-size cache in which a newer entry replaces an older one.
+/// A fixed-size cache of token counts, keyed by text hash. A new entry overwrites the older entry in the same slot.
 ///
 /// Each slot has 40 bits of the hash above 24 bits of the count, and 0 means empty. Together with the 15 bits of the
 /// slot index, this gives one collision per 2^55 lookups. The hash is keyed, so a client cannot force a collision.

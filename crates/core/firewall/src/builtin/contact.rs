@@ -36,12 +36,12 @@ pub(super) const END_USER: BuiltInRule = BuiltInRule {
 /// The JSON members in which clients send an end-user identifier.
 pub(crate) const END_USER_FIELDS: [&str; 3] = ["user", "user_id", "safety_identifier"];
 
-/// Domain suffixes that indicate a host name (RFC 6762, RFC 6761 and ICANN's name for internal networks) or an image
-/// file such as `icon@2x.png`.
+/// Domain endings that show that a match is not an email address. They indicate an internal host name (RFC 6762, RFC
+/// 6761 and ICANN's name for internal networks) or an image file such as `icon@2x.png`.
 const NON_EMAIL_SUFFIXES: &[&str] =
     &["local", "localhost", "localdomain", "internal", "lan", "png", "jpg", "jpeg", "gif", "svg", "webp"];
-/// Local parts that do not identify a person: default system accounts and no-reply senders. The list also covers
-/// matches that start after a hyphen.
+/// The local parts (before the `@`) of email addresses that do not identify a person: default system accounts and
+/// no-reply senders. Endings such as `not-reply` are listed too, because a match can start after a hyphen.
 const SYSTEM_ACCOUNTS: &[&str] = &[
     "git",
     "root",

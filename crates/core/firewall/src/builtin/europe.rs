@@ -15,8 +15,8 @@ pub(super) const CH_AHV: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for German tax IDs. One of the first ten digits occurs two or three times, and the others occur at most
-/// once.
+/// The detection rule for German tax IDs. In a valid ID, exactly one digit value is repeated among the first ten
+/// digits, and it occurs two or three times.
 ///
 /// Source: kryptografie.de/kryptografie/chiffre/steuer-id.htm.
 pub(super) const DE_TAX_ID: BuiltInRule = BuiltInRule {
@@ -67,7 +67,8 @@ pub(super) const FR_NIR: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for Italian tax codes. If two people would have the same code, letters replace digits.
+/// The detection rule for Italian tax codes. The pattern also allows letters in the digit positions, because Italy
+/// substitutes letters for digits when two people would get the same code.
 ///
 /// Source: the decree of 23 December 1976, as described by asinformatica.net/codice-fiscale-calcolo.html.
 pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
@@ -77,8 +78,8 @@ pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
     pattern: r"(?i:[A-Z]{3} ?[A-Z]{3} ?[0-9LMNP-V]{2}[A-EHLMPR-T][0-9LMNP-V]{2} ?[A-Z][0-9LMNP-V]{3}[A-Z])",
     max_match_len: 19,
     check: |text| {
-        /// The values of letters at odd positions. A digit has the value of the letter with the same index in the
-        /// alphabet.
+        /// The checksum value of each letter from A to Z when it is at an odd position (first, third and so on) of the
+        /// tax code. The digits 0 to 9 use the values of A to J.
         const ODD_POSITION_VALUES: [u32; 26] =
             [1, 0, 5, 7, 9, 13, 15, 17, 19, 21, 2, 4, 18, 20, 11, 3, 6, 8, 12, 14, 16, 10, 22, 25, 24, 23];
         let value = |letter: u8| u32::from(letter) - u32::from(if letter.is_ascii_digit() { b'0' } else { b'A' });
@@ -90,7 +91,8 @@ pub(super) const IT_CODICE_FISCALE: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for Dutch citizen service numbers, whose last digit has a negative weight.
+/// The detection rule for Dutch citizen service numbers (BSN). The checksum is a weighted sum modulo 11 in which the
+/// last digit has the weight -1, written here as 10.
 ///
 /// One in eleven random numbers passes the check, so a context word is required. Source:
 /// calaris.nl/index.php/tips/algemeen/37-bsn-11-proef-valideren.
@@ -104,8 +106,9 @@ pub(super) const NL_BSN: BuiltInRule = BuiltInRule {
     context_words: &["bsn", "bsnnummer", "burgerservicenummer", "sofinummer", "sofi-nummer", "citizen service number"],
 };
 
-/// The rule for Polish national IDs, whose month also encodes the century. One in ten random numbers passes the
-/// checksum. Source: swimteamwilanow.com.pl/Klub/PESEL.php.
+/// The detection rule for Polish national IDs (PESEL), which start with a date of birth whose month also encodes the
+/// century. One in ten random numbers passes the checksum, so a context word such as `pesel` must precede the number.
+/// Source: swimteamwilanow.com.pl/Klub/PESEL.php.
 pub(super) const PL_PESEL: BuiltInRule = BuiltInRule {
     name: "pl_pesel",
     title: "Polish national ID (PESEL), when labeled",
@@ -142,7 +145,8 @@ pub(super) const SE_PERSONNUMMER: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for UK NHS numbers. One in eleven random numbers passes the check, and phone numbers have the same format.
+/// The detection rule for UK NHS numbers. A context word such as `nhs` must precede the number, because one in eleven
+/// random numbers passes the checksum and phone numbers have the same format.
 ///
 /// Source: `v2.datadictionary.nhs.uk/data_dictionary/data_field_notes/n/nhs_number_de.asp`.
 pub(super) const UK_NHS: BuiltInRule = BuiltInRule {

@@ -51,9 +51,10 @@ impl BuiltInRule {
 pub enum DataClass {
     /// Data that identifies a person, or their contact details.
     Personal,
-    /// A payment card or a national ID. These values are restored only for trusted tools.
+    /// A payment card number, bank account number or national ID. After redaction, the original value is put back into
+    /// a tool call only if the tool is trusted.
     Identity,
-    /// A key or password. These values are restored only for trusted tools.
+    /// A key or password. After redaction, the original value is put back into a tool call only if the tool is trusted.
     Secret,
     /// An attempt to make a model act against its operator's instructions.
     Attack,

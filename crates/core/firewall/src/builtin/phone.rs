@@ -21,7 +21,8 @@ pub(super) const PHONE: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for phone numbers that are plain digits, or are grouped like other types of numbers.
+/// The detection rule for phone numbers in an ambiguous format: plain digits, or digit groups that other kinds of
+/// numbers also use. A context word such as `phone` must precede the number.
 pub(super) const PHONE_DIGITS: BuiltInRule = BuiltInRule {
     name: "phone_digits",
     title: "unformatted phone number, after a label such as `phone`",
@@ -32,7 +33,8 @@ pub(super) const PHONE_DIGITS: BuiltInRule = BuiltInRule {
     context_words: CONTEXT_WORDS,
 };
 
-/// The context words for phone numbers, in the languages that requests use most.
+/// The words, such as `phone` or `tel`, that mark a following number as a phone number. They cover the languages that
+/// are most common in requests.
 #[rustfmt::skip]
 const CONTEXT_WORDS: &[&str] = &[
     "phone", "phones", "phonenumber", "telephone", "tel", "telno", "mobile", "mobilenumber", "mobilephone", "cell", "cellphone", "fax",

@@ -30,7 +30,8 @@ struct Count {
     true_positives: u32,
 }
 
-/// Returns the type of data that a rule detects. A rule shares its type with its variant that requires a context word.
+/// Returns the type of data that a rule detects, which is the rule name without a `_digits` or `_named` suffix. For
+/// example, `phone` and `phone_digits` both detect `phone`.
 fn kind(rule: &str) -> &str {
     rule.strip_suffix("_digits").or_else(|| rule.strip_suffix("_named")).unwrap_or(rule)
 }

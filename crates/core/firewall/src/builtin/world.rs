@@ -88,7 +88,8 @@ pub(super) const CN_RESIDENT_ID: BuiltInRule = BuiltInRule {
     context_words: &[],
 };
 
-/// The rule for Indian Aadhaar numbers, which use the Verhoeff algorithm. Parts of card numbers have the same format.
+/// The detection rule for Indian Aadhaar numbers, which have a Verhoeff check digit. A context word such as `aadhaar`
+/// must precede the number, because parts of card numbers have the same format.
 ///
 /// Source: `sanatio.readthedocs.io/en/latest/research/aadhar_card.html`.
 pub(super) const IN_AADHAAR: BuiltInRule = BuiltInRule {

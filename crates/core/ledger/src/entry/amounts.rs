@@ -5,7 +5,7 @@ use crate::state::form;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// An amount of each of a pool's limits.
+/// A quantity of pool capacity, with one number for each kind of limit: tokens, requests and concurrency permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Deserialize)]
 pub struct Amounts {
     /// The number of tokens.
@@ -28,7 +28,7 @@ impl Amounts {
         Self { tokens, requests, permits, input_tokens, output_tokens }
     }
 
-    /// Returns the units of each rate limit.
+    /// Returns the amounts of the rate-limited quantities in the order tokens, requests, input tokens, output tokens.
     pub fn rates(self) -> ByRate<u64> {
         [self.tokens, self.requests, self.input_tokens, self.output_tokens]
     }
@@ -52,7 +52,8 @@ impl Amounts {
     }
 }
 
-/// Human-readable formats include `input_tokens` and `output_tokens` only if they are nonzero.
+/// Serializes all fields, except that human-readable formats omit `input_tokens` and `output_tokens` when they are
+/// zero.
 impl Serialize for Amounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_stored = !serializer.is_human_readable();
@@ -67,21 +68,23 @@ impl Serialize for Amounts {
     }
 }
 
-/// A node's cumulative counters for one rate limit since the start of its epoch.
+/// A node's usage counters for one rate limit, totaled since its current lease (epoch) started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct RateReport {
     /// The units that the node has spent.
     pub spent: u64,
     /// The units that the node has returned unspent.
     pub returned: u64,
-    /// The units used in excess of reservations since the process started. Does not apply to the request rate.
+    /// The tokens that requests used beyond what was reserved for them, totaled since the node's process started.
+    /// Always 0 for the request rate limit.
     pub overrun: u64,
 }
 
-/// The cumulative unused units of the reservations that were made in one slot of ledger time.
+/// The total capacity that was reserved but not used, for all reservations made in one 100 ms slot of ledger time. It
+/// is credited back to the pool's rate limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Refund {
-    /// The slot in which the reservations were made.
+    /// The number of the 100 ms slot of ledger time in which the reservations were made.
     pub slot: u64,
     /// The unused units of each rate limit.
     pub units: ByRate<u64>,
@@ -98,20 +101,21 @@ const COUNTER_NAMES: ByRate<[&str; 3]> = [
     ["output_tokens_spent", "output_tokens_returned", "output_tokens_overrun"],
 ];
 
-/// A node's cumulative counters for one pool since the start of its epoch.
+/// A node's usage counters for one pool, totaled since its current lease (epoch) started.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PoolReport {
     /// The ID of the pool.
     pub pool: PoolId,
     /// The counters for each rate limit.
     pub rates: ByRate<RateReport>,
-    /// The number of permits that were in use when the epoch started.
+    /// The number of concurrency permits that running requests were already using when the node's current lease (epoch)
+    /// started.
     pub permits_base: u64,
     /// The number of permits that the node has returned.
     pub permits_returned: u64,
-    /// The refunds, grouped by the slot of their reservations.
+    /// The capacity that was reserved but not used, grouped by the 100 ms time slot in which it was reserved.
     pub refunds: Vec<Refund>,
-    /// The oldest slot that can still receive a refund.
+    /// The oldest 100 ms time slot for which this node may still report a refund of unused capacity.
     pub oldest_slot: u64,
 }
 

@@ -5,7 +5,8 @@ use crate::model::{ByRate, CallerAmounts, Dimension, Epoch, PoolId, Priority, Sc
 use crate::time::{BootTime, Stamp};
 use std::sync::Arc;
 
-/// A request for admission by the ledger.
+/// The description of a client request that the ledger needs to decide whether to admit it: its pool, priority, size
+/// and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The pool that the request uses.
@@ -18,7 +19,7 @@ pub struct Request {
     pub weight: u64,
     /// The tenant that the request belongs to for fair queuing.
     pub tenant: Option<Scope>,
-    /// The caller's limits.
+    /// The limits of the API key, user and team that sent the request.
     pub tenants: Tenants,
     /// The capacity that the request needs on a replica, if its pool has replicas. Only the leader grants replica
     /// capacity.
@@ -26,7 +27,8 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns whether the request uses only capacity that other requests leave unused. See [`Priority::BATCH`].
+    /// Returns whether this is a batch request, which may only use capacity that other requests leave unused. See
+    /// [`Priority::BATCH`].
     pub(crate) fn is_batch(&self) -> bool {
         self.priority == Priority::BATCH
     }
@@ -45,33 +47,37 @@ pub struct QueuedRequest {
     pub waited_us: u64,
 }
 
-/// A node's request for more units in its slice of a pool.
+/// A node's request to the leader for more of a pool's capacity in advance, from which the node can admit requests
+/// locally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
     /// The pool to lease units from.
     pub pool: PoolId,
-    /// The units that the node needs in addition to those that it already has.
+    /// The tokens, requests and concurrency permits that the node needs in addition to the ones that it already holds.
     pub amounts: Amounts,
 }
 
-/// A node's request for a slice of a caller's limits.
+/// A node's request to reserve part of a caller's limits in advance (a slice), so that it can admit the caller's
+/// requests locally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallerSliceRequest {
-    /// The slice's sequence number, assigned by the node. A repeated request uses the same number.
+    /// The sequence number that the node assigned to the requested reservation. If the request is resent, it keeps this
+    /// number.
     pub seq: u64,
-    /// The requested size. The leader can grant less, unless the slice contains only quota tokens.
+    /// The amounts that the node wants to reserve. The leader can grant less, unless only tokens from a token quota are
+    /// requested.
     pub amounts: CallerAmounts,
-    /// The caller's limits.
+    /// The limits of the API key, user and team that the capacity is reserved from.
     pub tenants: Tenants,
 }
 
-/// An instruction for nodes to return their unused slices of some tenants' limits, before those limits reject a
-/// request.
+/// The leader's instruction for all nodes to return the unused capacity that they reserved in advance from certain
+/// tenants' limits. It is issued before one of those limits rejects a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SliceRecall {
-    /// The recall number, which increases with every recall.
+    /// The sequence number of this recall. Each new recall has a higher number, so that nodes handle it only once.
     pub number: u64,
-    /// The tenants whose slices are recalled.
+    /// The tenants whose unused, pre-reserved capacity the nodes must return.
     pub scopes: Vec<Scope>,
 }
 
@@ -90,13 +96,14 @@ pub struct NodeMessage {
     pub report: Report,
     /// The waiting requests that the leader might not have received yet.
     pub queued: Vec<QueuedRequest>,
-    /// The node's requests for more units in its pool slices.
+    /// The node's requests for more pool capacity in advance, from which it admits requests locally.
     pub lease_requests: Vec<LeaseRequest>,
-    /// The node's requests for slices of callers' limits.
+    /// The node's requests to reserve capacity in advance from callers' limits.
     pub slice_requests: Vec<CallerSliceRequest>,
-    /// The number of the latest recall that the node has handled.
+    /// The number of the latest [`SliceRecall`] that the node has handled by returning its unused capacity.
     pub last_recall: u64,
-    /// Whether nothing is waiting for the reply, so that the leader can batch this message with others in one entry.
+    /// Whether the leader may delay this message to combine it with other nodes' messages in one log entry. Set if
+    /// nothing on the node is waiting for the reply.
     pub deferrable: bool,
 }
 
@@ -111,22 +118,26 @@ pub struct Reply {
     pub stamp: Stamp,
     /// The recipient's lease.
     pub lease_id: LeaseId,
-    /// The number and send time of the contact that this message replies to, or `None` if the message is unsolicited.
+    /// The `number` and `sent_at` of the [`NodeMessage`] that this reply responds to, or `None` if the leader sent it
+    /// unprompted.
     pub in_reply_to: Option<(u64, BootTime)>,
     /// The state of the node's pools.
     pub pools: Vec<PoolReply>,
-    /// The leader's decisions, each with the sequence number that it applies to.
+    /// The leader's admission decisions, each paired with the sequence number of the request or reservation that it
+    /// decides.
     pub decisions: Vec<(u64, LeaderDecision)>,
-    /// The latest recall, if a recall is in progress.
+    /// The leader's current instruction to return unused capacity that was reserved from tenants' limits, if one is in
+    /// progress.
     pub recall: SliceRecall,
 }
 
-/// The state of a node's slice of one pool.
+/// The part of a leader's reply that concerns one pool: the capacity granted to the node and the state of the pool's
+/// queue.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PoolReply {
     /// The ID of the pool.
     pub pool: PoolId,
-    /// The total units granted to the node since the start of the epoch.
+    /// The total capacity of this pool that has been granted to the node since its current lease (epoch) started.
     pub granted: Amounts,
     /// Whether requests are queued for the pool. If so, the node must return unspent units and stop admitting locally.
     pub contended: bool,
@@ -137,9 +148,10 @@ pub struct PoolReply {
 /// The queued demand and available capacity of a pool, used to estimate `Retry-After`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// The queued units of each rate limit, by effective priority. Debt counts toward the highest priority.
+    /// For each rate limit, the total tokens or requests that queued requests need, indexed by their priority after
+    /// aging. Past usage in excess of the limit (debt) is counted under the highest priority.
     pub waiting: ByRate<Vec<u64>>,
-    /// The available units of each rate limit.
+    /// The tokens or requests that are currently available in each rate limit's bucket.
     pub levels: ByRate<u64>,
     /// The remaining duration of the provider's backoff.
     ///
@@ -150,15 +162,16 @@ pub struct Backlog {
 /// The leader's decision on a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderDecision {
-    /// The request can be sent while the lease with this epoch is valid.
+    /// The request is admitted. The node may send it upstream only while its lease with the given `epoch` is valid.
     Granted {
-        /// The epoch in which the request was granted.
+        /// The epoch (sequence number) of the node's lease under which the request was granted.
         epoch: Epoch,
         /// The capacity reserved for the request.
         hold: Hold,
         /// The request's position in the queue on arrival, starting at 1, or `None` if it did not wait.
         position: Option<u32>,
-        /// Whether aging raised the request above its original priority.
+        /// Whether the request was granted ahead of higher-priority requests, because its long wait had raised its
+        /// priority (aging).
         aged: bool,
     },
     /// A tenant's limit rejected the request.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReplicaId(pub u32);
 
-/// A prefix of a prompt.
+/// A leading portion of a prompt, identified by its hash. It is used to prefer a replica that may have the same text in
+/// its cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prefix {
     /// The hash of the prefix's entire text.
@@ -31,7 +32,7 @@ pub struct ReplicaNeed {
     pub prefixes: Vec<Prefix>,
     /// Whether the conversation already contains a response from a model.
     pub continues: bool,
-    /// The team whose guarantee the request counts toward.
+    /// The team whose guaranteed share of the model's capacity this request counts against, if any.
     pub team: Option<Scope>,
     /// The replicas on which the request has already failed.
     pub avoided: Vec<ReplicaId>,
@@ -51,7 +52,7 @@ pub struct ReplicaSettings {
     pub kv_percent: u8,
     /// The rate at which a replica processes uncached input tokens.
     pub prompt_tokens_per_sec: u64,
-    /// The target for a request's maximum queue time, in microseconds.
+    /// The goal for the longest time that a request waits in the queue for a replica, in microseconds.
     pub wait_aim_us: u64,
 }
 
@@ -86,7 +87,7 @@ pub struct ReplicaCheck {
     pub found: Result<EngineMetrics, Arc<str>>,
     /// The time at which the check started.
     pub began: Stamp,
-    /// The number of requests that had completed on the replica when the check started.
+    /// The total number of requests that had completed on the replica when the health check started.
     pub ended: u64,
 }
 
@@ -114,7 +115,8 @@ impl Guarantee {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaChange {
-    /// Sets the list of discovered replicas. Replicas that are not listed start leaving.
+    /// Sets the list of replicas that service discovery found. Known replicas that are missing from the list are marked
+    /// as leaving.
     Found {
         /// The settings for all replicas.
         terms: ReplicaSettings,

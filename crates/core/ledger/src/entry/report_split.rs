@@ -29,7 +29,8 @@ impl Report {
     }
 }
 
-/// Keeps up to `left` items in `list` and returns the remaining items. Subtracts the number of kept items from `left`.
+/// Truncates `list` to at most `left` items and returns the items that were cut off. Subtracts the number of kept items
+/// from `left`.
 fn split_excess<T>(list: &mut Vec<T>, left: &mut usize) -> Vec<T> {
     let others = list.split_off(list.len().min(*left));
     *left -= list.len();

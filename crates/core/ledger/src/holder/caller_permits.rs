@@ -8,7 +8,8 @@ use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::CallerAmounts;
 use std::collections::BTreeMap;
 
-/// The permit slices of all callers, keyed by reservation number.
+/// The batches of concurrency permits (slices) that this node has reserved from callers' limits, keyed by the sequence
+/// number of each reservation.
 #[derive(Debug, Default)]
 pub(super) struct PermitSlices(BTreeMap<u64, PermitSlice>);
 
@@ -19,8 +20,8 @@ struct PermitSlice {
 }
 
 impl PermitSlices {
-    /// Releases up to `max_permits` from a slice and returns the number released. A slice ends when it has no permits
-    /// left.
+    /// Returns up to `max_permits` permits of reservation `seq` to the ledger. The result is the number released. If no
+    /// permits are left, the reservation is removed and appended to `ended`.
     fn release(&mut self, seq: u64, max_permits: u64, ended: &mut Vec<ReservationEnd>) -> u64 {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
         let released = slice.permits.min(max_permits);
@@ -33,7 +34,8 @@ impl PermitSlices {
         released
     }
 
-    /// Returns the new sizes of the slices that have released permits, to be reported in message `number`.
+    /// Returns the remaining permit count of each reservation that has released permits which the leader has not
+    /// acknowledged yet. `number` is the outgoing message that will carry these reports.
     pub(super) fn reductions(&mut self, number: u64) -> impl Iterator<Item = SliceReduction> + '_ {
         let reported = self
             .0
@@ -62,18 +64,21 @@ impl PermitSlices {
     }
 }
 
-/// The permits that a node holds for one caller.
+/// The concurrency permits that a node has reserved in advance for one caller, so that it can admit the caller's
+/// requests without contacting the leader.
 #[derive(Debug, Default)]
 pub(super) struct CallerPermits {
-    /// The slices from which requests are admitted.
+    /// The sequence numbers of the permit reservations that new requests can take permits from.
     usable: Vec<u64>,
-    /// The total number of permits in the usable slices.
+    /// The total number of permits, free or in use, in the reservations listed in `usable`.
     held: u64,
-    /// The number of permits in the usable slices that requests are using.
+    /// The number of permits from the reservations in `usable` that running requests are using.
     in_use: u64,
-    /// The slices that keep only the permits in use, and shrink with each completed request.
+    /// The sequence numbers of the permit reservations that admit no new requests. They contain only permits in use,
+    /// and return one permit to the ledger whenever a request completes.
     retired: Vec<u64>,
-    /// The slice that has been requested from the leader, if any.
+    /// The sequence number of the permit reservation that has been requested from the leader and not granted yet, if
+    /// any.
     pub(super) next: Option<u64>,
 }
 

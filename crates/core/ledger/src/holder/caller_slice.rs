@@ -6,8 +6,8 @@ use crate::entry::{ReservationEnd, SliceReduction};
 use crate::model::{CallerAmounts, QuotaUnit, Spend, TenantLimits, Tenants};
 use crate::time::BootTime;
 
-/// The age at which a slice is replaced. A slice keeps admitting requests until its replacement arrives, however
-/// distant the leader is.
+/// The age in microseconds at which a node replaces a slice (capacity reserved in advance from a caller's limits). The
+/// old slice keeps admitting requests until the new one arrives, so a slow round trip to the leader causes no gap.
 const LIFETIME_US: u64 = 1_000_000;
 
 /// The types of limits that a caller has.
@@ -33,27 +33,32 @@ impl LimitedKinds {
     }
 }
 
-/// A slice of a caller's limits, which lives from its grant until its last request completes.
+/// Capacity that a node has reserved in advance from a caller's rate limits and quotas, from which it admits requests
+/// locally. It exists from the leader's grant until the last request admitted from it completes.
 #[derive(Debug)]
 pub(super) struct Slice {
     /// The limits of the caller that the slice belongs to.
     pub(super) tenants: Tenants,
     granted_at: BootTime,
     pub(super) amounts: CallerAmounts,
-    /// A quarter of the slice. The slice is running low when less than this remains.
+    /// One quarter of the slice's `amounts`. When less than this remains, the slice is running low and a replacement is
+    /// requested.
     low_threshold: CallerAmounts,
-    /// The maximum usage of the running requests.
+    /// The total tokens and cost reserved for the requests that are still running, which is the most that they can use.
     reserved: Spend,
     /// The actual usage of the completed requests.
     used: Spend,
-    /// The used tokens that exceeded the slice. The ledger charges them separately.
+    /// The tokens that requests used beyond what this slice had reserved for them. They are reported and charged
+    /// separately.
     overrun: u64,
     /// The number of requests that were sent or might still be sent.
     requests: u64,
     running: u64,
-    /// The caller's remaining quotas outside this slice.
+    /// What remains of the caller's quotas and budgets according to the ledger, not counting the capacity reserved in
+    /// this slice.
     pub(super) quota_outside_slice: RemainingQuota,
-    /// The usage and overrun as last reported to the ledger. Set once the slice stops admitting requests.
+    /// `None` while the slice admits requests. Afterward, the `(committed usage, overrun tokens)` that were last
+    /// reported to the ledger, which are used to detect changes that need reporting.
     retired: Option<(CallerAmounts, u64)>,
     ack_state: AckState,
 }
@@ -88,7 +93,8 @@ impl Slice {
         CallerAmounts { spend, requests: self.requests, permits: 0 }
     }
 
-    /// Returns whether the slice can cover `wanted`, considering only the types of limits that the caller has.
+    /// Returns whether the unused part of the slice is large enough for `wanted`. Only the types of limits that are set
+    /// in `limited` are checked.
     pub(super) fn covers(&self, wanted: CallerAmounts, limited: LimitedKinds) -> bool {
         let taken = self.committed_usage().saturating_add(wanted);
         let amounts = self.amounts;
@@ -157,7 +163,8 @@ impl Slice {
         }
     }
 
-    /// Returns a retired slice's maximum usage, if it must be reported in message `number`.
+    /// Returns the reduced size of a slice that no longer admits requests, so that the ledger can release the rest.
+    /// Returns `None` if the slice is still active or outgoing message `number` has nothing to report for it.
     pub(super) fn reduction(&mut self, seq: u64, number: u64) -> Option<SliceReduction> {
         let amounts = self.committed_usage();
         let overrun = self.overrun;
@@ -172,7 +179,8 @@ impl Slice {
         self.ack_state.acknowledge(number);
     }
 
-    /// Returns the slice's final usage once it is retired and its last request has completed.
+    /// Returns the report that ends this slice's reservation `seq`, with its total usage. Returns `None` while the
+    /// slice still admits requests or any of its requests is running.
     pub(super) fn final_usage(&self, seq: u64) -> Option<ReservationEnd> {
         let is_over = self.retired.is_some() && self.running == 0;
         // Builds at earlier levels do not support a request count.

@@ -14,22 +14,24 @@ use crate::model::{CallerAmounts, Spend, TenantLimits, Tenants, Windows};
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of closely spaced requests after which a caller gets a slice. The same number within a slice's lifetime
-/// earns the next slice.
+/// The number of closely spaced requests after which a node reserves capacity in advance (a slice) for a caller. The
+/// slice is renewed only if the caller sends this many requests again during its lifetime.
 const HOT_REQUESTS: u64 = 2;
 
-/// The maximum gap between closely spaced requests. At this rate, a slice serves enough requests to be worth replacing.
-/// The gap is measured at one node, so network distance cannot affect it.
+/// The maximum time in microseconds between two requests for a caller to count as busy, so that reserving and renewing
+/// capacity for it in advance is worthwhile. The time is measured on one node, so network latency does not affect it.
 const HOT_GAP_US: u64 = 500_000;
 
-/// A slice is at most 1/`QUOTA_DIVISOR` of the remaining quota, so the leader decides every request when a quota is
-/// nearly exhausted.
+/// A node reserves at most 1/`QUOTA_DIVISOR` of a caller's remaining quota in advance. When the quota is nearly
+/// exhausted, that is too little to be useful, so the leader decides every request.
 const QUOTA_DIVISOR: u64 = 16;
 
-/// The minimum number of requests, at the largest recent size, that a slice must cover.
+/// The minimum number of the caller's requests that capacity reserved in advance (a slice) must cover to be worth
+/// requesting. For a slice of only a token quota, the requests are assumed to have the largest recent size.
 const REQUESTS_MIN: u64 = 4;
 
-/// No upper bound on demand, because only the caller's remaining capacity limits the size of a slice.
+/// The maximum slice size passed to `Demand` for callers, which imposes no limit. Only the caller's remaining capacity
+/// limits how much a node reserves for it.
 const UNBOUNDED: Amounts = Amounts {
     tokens: u64::MAX,
     requests: u64::MAX,
@@ -41,21 +43,26 @@ const UNBOUNDED: Amounts = Amounts {
 /// The maximum number of slices that one message can request, which bounds the size of log entries.
 const SLICES_MAX: usize = 20;
 
-/// The recently active callers and all their slices.
+/// The callers that recently sent requests to this node, and the capacity (slices) that the node has reserved in
+/// advance from their limits to admit their requests locally.
 #[derive(Debug, Default)]
 pub(super) struct CallerSlices {
     /// The active callers, keyed by their limits. A caller whose limits change is treated as a new caller.
     callers: BTreeMap<Tenants, Caller>,
-    /// The arrival time for each caller that has sent only a single request.
+    /// The arrival time of the request of each caller that has recently sent only one. Storing just the time keeps
+    /// infrequent callers cheap to track.
     single_arrivals: BTreeMap<Tenants, BootTime>,
-    /// The slices by reservation number. A slice is kept while any of its requests is running.
+    /// The slices that the leader has granted, keyed by the sequence number of their reservation. A slice is kept until
+    /// it admits no more requests and all of its requests have completed.
     held: BTreeMap<u64, Slice>,
-    /// The held slices that no longer admit requests. Building a message needs to visit only these slices.
+    /// The keys of the slices in `held` that no longer admit requests. Only these slices can have anything to report,
+    /// so building a message to the leader skips the others.
     retired: BTreeSet<u64>,
     permits: PermitSlices,
     requested: BTreeMap<u64, RequestedSlice>,
     ended: Vec<ReservationEnd>,
-    /// The number of the newest recall that the node has processed.
+    /// The number of the newest `SliceRecall` (the leader's instruction to return unused capacity) that this node has
+    /// processed.
     last_recall: u64,
     /// Whether slices can cover all types of limits instead of only token quotas.
     all_kinds_enabled: bool,
@@ -65,17 +72,20 @@ pub(super) struct CallerSlices {
 struct Caller {
     limited: LimitedKinds,
     demand: Demand,
-    /// The number of requests since the current slice started, or since the interval started if there is no slice.
+    /// The number of requests that the caller has sent since its current slice was granted, or during the current
+    /// renewal interval if it has no slice.
     requests: u64,
     /// The arrival time of the last request.
     last_arrival: BootTime,
-    /// A decaying sum of the recent requests' reservations, which gives the ratio of cost, tokens and requests.
+    /// The total tokens, cost and request count reserved by the caller's recent requests, halved periodically so that
+    /// older requests weigh less. It gives the average size of a request.
     usage_mix: CallerAmounts,
     /// The remaining tokens and budget in the caller's smallest quotas, as last reported by the ledger.
     quota_left: Spend,
-    /// The slice from which requests are admitted.
+    /// The sequence number of the slice (capacity reserved in advance) from which the caller's requests are currently
+    /// admitted.
     current: Option<u64>,
-    /// The slice that has been requested to replace the current slice.
+    /// The sequence number of the slice that has been requested from the leader to replace `current`, if any.
     next: Option<u64>,
     permits: CallerPermits,
 }
@@ -99,13 +109,15 @@ impl Caller {
         self.usage_mix.scale_to_requests(self.demand.target_size().requests)
     }
 
-    /// Resets the request count and decays the mix, at the start of a slice or of an interval without a slice.
+    /// Resets the caller's request count and halves `usage_mix`, so that older requests weigh less. Called when a new
+    /// slice is granted, and once per renewal interval while the caller has no slice.
     fn start_interval(&mut self) {
         self.requests = 0;
         self.usage_mix = self.usage_mix.scale_to_requests((self.usage_mix.requests / 2).max(1));
     }
 
-    /// Returns the size of the caller's next slice, or `None` if a slice is not worthwhile.
+    /// Returns how much capacity to reserve in advance for the caller, or `None` if it sends too few requests or has
+    /// too little quota left for that to be worthwhile.
     fn next_amounts(&self, all_kinds_enabled: bool) -> Option<CallerAmounts> {
         if self.requests < HOT_REQUESTS {
             return None;
@@ -124,7 +136,8 @@ impl Caller {
         (amounts.requests >= REQUESTS_MIN).then_some(amounts)
     }
 
-    /// Requests the next slice unless a request is already pending. Returns whether a slice was requested.
+    /// Queues a request to the leader for the caller's next slice, unless one is already pending or a slice is not
+    /// worthwhile. Returns whether a request was queued.
     fn request_next(&mut self, tenants: &Tenants, all_kinds_enabled: bool, requested: &mut SliceRequests<'_>) -> bool {
         let Some(amounts) = self.next_amounts(all_kinds_enabled).filter(|_| self.next.is_none()) else { return false };
         self.next = Some(requested.add(tenants, amounts));
@@ -165,20 +178,22 @@ impl SliceRequests<'_> {
 }
 
 impl CallerSlices {
-    /// Enables slices of all types of limits.
+    /// Allows capacity to be reserved in advance for all types of caller limits, instead of only for token quotas.
     pub(super) fn enable_all_kinds(&mut self) {
         self.all_kinds_enabled = true;
     }
 
-    /// Returns whether the node can hold slices of these limits.
+    /// Returns whether this node may reserve capacity in advance from all of the limits in `tenants`, in order to
+    /// enforce them locally.
     pub(super) fn can_hold(&self, tenants: &[TenantLimits]) -> bool {
         let may_hold =
             if self.all_kinds_enabled { TenantLimits::is_lendable } else { TenantLimits::has_only_token_quotas };
         tenants.iter().all(may_hold)
     }
 
-    /// Reserves a request's maximum usage from its caller's slices, if they cover it and the pool can admit it locally
-    /// (`is_green`). Returns the slice's number and the remaining quotas.
+    /// Tries to admit a request locally from the capacity reserved in advance for its caller (a slice). `is_green` is
+    /// whether the pool can admit the request locally too. Returns the slice's sequence number and the caller's
+    /// remaining quotas, or `None` if the leader must decide.
     pub(super) fn admit(
         &mut self,
         now: BootTime,
@@ -237,7 +252,8 @@ impl CallerSlices {
         Some((seq, left))
     }
 
-    /// Updates a caller's remaining quotas from a hold, and returns them including the unused part of the local slice.
+    /// Stores the caller's remaining quotas as the leader reported them in the grant `hold`. Returns those quotas plus
+    /// the unused capacity that this node has reserved for the caller.
     pub(super) fn update_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
         let Hold { quota_left, budget_left, session_left, counted_quotas: counted, .. } = *hold;
         let left = RemainingQuota { tokens: quota_left, budget: budget_left, session: session_left, counted };
@@ -265,8 +281,8 @@ impl CallerSlices {
         true
     }
 
-    /// Ends an interval: requests the next slice for busy callers ahead of time, and returns slices that were barely
-    /// used.
+    /// Performs the periodic upkeep of the callers' slices. Requests the next slice for busy callers ahead of time, and
+    /// releases old slices that were barely used.
     ///
     /// For a caller with a single request, only the arrival time is kept, so that many infrequent callers are cheap to
     /// track.
@@ -317,7 +333,8 @@ impl CallerSlices {
         unused.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    /// Returns the slice requests for message `number`.
+    /// Returns the pending requests for caller slices to include in outgoing message `number`. `is_overtaking` is set
+    /// if the message is sent while an earlier one is still awaiting its reply.
     ///
     /// An undecided request is repeated with the same sequence number, unless this message only overtakes the message
     /// that first carried the request.
@@ -336,8 +353,8 @@ impl CallerSlices {
         self.requested.len() > SLICES_MAX
     }
 
-    /// Accepts a granted slice. Returns `false` if the slice was not requested or was already accepted. A slice from an
-    /// earlier lease admits no requests.
+    /// Stores the slice that the leader granted for reservation `seq`. Returns `false` if `seq` is not a pending slice
+    /// request. If the grant belongs to an earlier lease (`is_current_lease` is `false`), the slice admits no requests.
     pub(super) fn accept(
         &mut self,
         now: BootTime,
@@ -393,7 +410,8 @@ impl CallerSlices {
         }
     }
 
-    /// Returns the unused capacity of the recalled limits to the ledger. The result is `true` if the recall is new.
+    /// Releases the unused capacity that this node reserved from the limits of the tenants listed in `recall`. Returns
+    /// `false`, and does nothing, if this recall was already handled.
     pub(super) fn apply_recall(&mut self, recall: &SliceRecall) -> bool {
         if recall.number <= self.last_recall {
             return false;
@@ -405,8 +423,9 @@ impl CallerSlices {
         true
     }
 
-    /// Retires the slices of an expired lease, because the ledger has counted their leased units as spent. Slices that
-    /// contain only quota tokens remain valid.
+    /// Stops admitting requests from the callers' slices after the node's lease has expired, because the ledger has
+    /// counted their capacity as spent. Slices that contain only tokens from a token quota do not depend on the lease
+    /// and stay valid.
     pub(super) fn start_epoch(&mut self) {
         let held = &self.held;
         let is_leased = |seq: &mut u64| held.get(seq).is_none_or(|slice| !slice.amounts.is_tokens_only());
@@ -422,7 +441,8 @@ impl CallerSlices {
         self.last_recall
     }
 
-    /// Returns the maximum usage of the retired slices, to be reported in message `number`.
+    /// Returns the reduced sizes of the slices that have given up unused capacity or permits, for inclusion in outgoing
+    /// message `number`.
     pub(super) fn reductions(&mut self, number: u64) -> Vec<SliceReduction> {
         let reductions = self.retired.iter().filter_map(|&seq| self.held.get_mut(&seq)?.reduction(seq, number));
         reductions.chain(self.permits.reductions(number)).collect()
@@ -456,14 +476,16 @@ impl CallerSlices {
         !self.held.is_empty() || !self.permits.is_empty() || !self.requested.is_empty() || !self.ended.is_empty()
     }
 
-    /// Returns the unspent tokens and requests in a caller's current slice.
+    /// Returns `(tokens, requests)` that are still unused in the capacity that this node has reserved in advance for a
+    /// caller.
     pub(super) fn unspent(&self, tenants: &Tenants) -> (u64, u64) {
         let slice = self.callers.get(tenants).and_then(|caller| self.held.get(&caller.current?));
         let free = slice.map(|slice| slice.amounts.saturating_sub(slice.committed_usage())).unwrap_or_default();
         (free.spend.tokens, free.requests)
     }
 
-    /// Retires a caller's slices and cancels its pending slice requests.
+    /// Stops admitting requests from a caller's slices so that their unused capacity returns to the ledger, and cancels
+    /// the caller's pending slice requests.
     fn release(&mut self, tenants: &Tenants) {
         let Some(caller) = self.callers.get_mut(tenants) else { return };
         // Assume that too little remains until the grant for an individual request shows otherwise.
@@ -489,7 +511,8 @@ impl CallerSlices {
         self.close(seq);
     }
 
-    /// Ends a retired slice if its last request has completed.
+    /// Removes slice `seq` and queues its final usage for reporting, if it no longer admits requests and all of its
+    /// requests have completed.
     fn close(&mut self, seq: u64) {
         if let Some(end) = self.held.get(&seq).and_then(|slice| slice.final_usage(seq)) {
             self.held.remove(&seq);

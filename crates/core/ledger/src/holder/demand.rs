@@ -6,14 +6,16 @@
 use crate::entry::Amounts;
 use crate::time::RENEW_US;
 
-/// The time that a slice should last: a failover plus one renewal. This is a sizing target and not a timeout. If a
-/// failover between distant nodes takes longer, requests wait for the new leader.
+/// How long the capacity that a node holds in advance (its slice) should last, in microseconds: one leader failover
+/// plus one lease renewal. It only determines the slice's size. If a failover takes longer, requests wait for the new
+/// leader.
 const SLICE_US: u64 = 1_500_000;
 
-/// The number of renewal intervals for which usage is remembered.
+/// The number of recent lease renewal intervals whose usage is kept to estimate demand.
 const SAMPLES: usize = 16;
 
-/// A node's recent usage of a pool, and the slice size that follows from it.
+/// Tracks a node's recent usage of a pool, and calculates how much capacity the node should hold in advance (the target
+/// size of its slice).
 #[derive(Debug, Default)]
 pub(super) struct Demand {
     /// A ring buffer of the usage in recent intervals.
@@ -21,11 +23,13 @@ pub(super) struct Demand {
     next_index: usize,
     sample_count: usize,
     current: Sample,
-    /// The slice size that the recent load requires.
+    /// The amount of capacity that the node should hold in advance according to the usage in recent intervals.
     size_for_load: Amounts,
-    /// The slice size that recent misses require, which decays over time.
+    /// The amount of capacity that the node should hold in advance because its slice recently ran low or could not
+    /// cover a request. It decays over time.
     size_for_misses: Amounts,
-    /// The target size of the slice.
+    /// The amount of capacity that the node should hold in advance: the larger of `size_for_load` and
+    /// `size_for_misses`.
     target_size: Amounts,
     /// The tokens of the largest recent request, for each rate limit type.
     largest: Amounts,
@@ -41,7 +45,8 @@ struct Sample {
 }
 
 impl Demand {
-    /// Returns the target size of the slice. The permit count includes the permits in use.
+    /// Returns the amount of capacity that the node should hold in advance. The permit count includes the concurrency
+    /// permits in use.
     pub(super) fn target_size(&self) -> Amounts {
         self.target_size
     }
@@ -58,7 +63,8 @@ impl Demand {
         self.current.largest = max_amounts(self.current.largest, Amounts { requests: 0, permits: 0, ..cost });
     }
 
-    /// Records that requests with a combined `cost` did not fit in the slice.
+    /// Raises the target size after requests with a combined `cost` did not fit in the capacity that the node holds
+    /// (its slice). `lacked` is the shortfall for each limit, and `max_size` caps the new target.
     ///
     /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
     /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
@@ -71,8 +77,9 @@ impl Demand {
         self.target_size = max_amounts(self.target_size, self.size_for_misses);
     }
 
-    /// Raises the target of a slice that is running low to twice the usage in this interval, which matters for a load
-    /// that has just started. Returns whether the target grew.
+    /// Raises the target size to twice the usage in the current interval, capped at `max_size`. Called when the node's
+    /// capacity is running low, so that it catches up with a load that has just started. Returns whether the target
+    /// grew.
     pub(super) fn grow(&mut self, max_size: Amounts) -> bool {
         let missed = self.current.used.zip_with(max_size, |used, max_size| used.saturating_mul(2).min(max_size));
         self.size_for_misses = max_amounts(self.size_for_misses, missed);
@@ -80,7 +87,7 @@ impl Demand {
         std::mem::replace(&mut self.target_size, slice) != slice
     }
 
-    /// Resets the history after `idle_intervals` intervals without usage.
+    /// Clears the usage history, and fills it with `idle_intervals` intervals of zero usage.
     pub(super) fn reset(&mut self, idle_intervals: usize) {
         *self = Self { sample_count: idle_intervals, ..Self::default() };
     }
@@ -127,7 +134,8 @@ impl Demand {
         (1..=self.sample_count).map(|age| &self.samples[(self.next_index + SAMPLES - age) % SAMPLES])
     }
 
-    /// Returns the units of a rate limit that last for a slice's duration: the mean usage plus two standard deviations.
+    /// Returns how many units of the rate limit with index `kind` the node needs for `SLICE_US`: the mean of the recent
+    /// usage plus two standard deviations.
     fn units_per_slice(&self, kind: usize) -> u64 {
         let sample_count = self.sample_count.max(1) as u128;
         let units = |sample: &Sample| u128::from(sample.used.rates()[kind]);
@@ -147,7 +155,8 @@ fn intervals_in(elapsed_us: u64) -> usize {
     usize::try_from((elapsed_us + RENEW_US / 2) / RENEW_US).unwrap_or(usize::MAX).max(1)
 }
 
-/// Returns the number of known intervals after one more tick, for a pool that has received every tick.
+/// Returns the number of samples that a `Demand` with `known` samples has after a tick of `elapsed_us`. This lets the
+/// sample count of idle pools be tracked without ticking each of them.
 pub(super) fn intervals_after_tick(known: usize, elapsed_us: u64) -> usize {
     let intervals = intervals_in(elapsed_us);
     if intervals > SAMPLES { 1 } else { (known + intervals).min(SAMPLES) }

@@ -9,7 +9,8 @@ use crate::time::BootTime;
 /// The assumed duration of a request until one has completed. It is only used to estimate `Retry-After`.
 const DEFAULT_DURATION_US: u64 = 1_000_000;
 
-/// The upper bound for an estimate that is based on recent throughput, because future arrivals are unknown.
+/// The cap in microseconds on a wait estimate that is based on recent throughput. Longer estimates would be unreliable,
+/// because future arrivals are unknown.
 ///
 /// The OpenAI and Anthropic SDKs also ignore a longer `Retry-After` and retry right away (openai-python,
 /// `_calculate_retry_timeout`).
@@ -30,7 +31,8 @@ pub(super) struct KnownBacklog {
     pub(super) backlog: Backlog,
     /// The time at which the reply arrived. The buckets have been refilling since then.
     pub(super) received_at: BootTime,
-    /// The number of this node's newest message that the leader had replied to at that time.
+    /// The number of this node's newest message that the leader had replied to when this backlog arrived. Requests sent
+    /// in messages up to this number are already included in the backlog.
     pub(super) last_acked_message: u64,
 }
 

@@ -12,7 +12,7 @@ pub struct HeldCapacity {
     pub in_use: u64,
     /// The leased units of each rate limit that the node has not spent.
     pub unspent: ByRate<u64>,
-    /// The units of each rate limit that the node has used from its own share.
+    /// The units of each rate limit that the node has used from its fixed share of the pool in `fair_share` mode.
     pub used_from_share: ByRate<u64>,
 }
 

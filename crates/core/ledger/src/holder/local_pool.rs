@@ -6,8 +6,8 @@ use crate::entry::{Amounts, LeaseRequest, PoolReport, RateReport, Refund};
 use crate::model::{ByRate, PoolId, PoolTerms, Spend};
 use std::collections::VecDeque;
 
-/// The reporting state of a value. A changed value is included in every message until one of those messages is
-/// acknowledged.
+/// Tracks whether a changed value still has to be reported to the leader. The value is included in every outgoing
+/// message until the leader acknowledges one of them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AckState {
     dirty: bool,
@@ -20,7 +20,8 @@ impl AckState {
         *self = Self { dirty: true, first_sent_in: 0 };
     }
 
-    /// Records that message `number` is being built, and returns whether the message must include the value.
+    /// Returns whether the value must be included in outgoing message `number`, and remembers that message if it is the
+    /// first to include the value.
     pub(super) fn report_in(&mut self, number: u64) -> bool {
         if self.dirty && self.first_sent_in == 0 {
             self.first_sent_in = number;
@@ -39,7 +40,8 @@ impl AckState {
     }
 }
 
-/// The counters for one limit. Granted units that are neither spent nor returned are available.
+/// Tracks how much of one pool limit the leader has granted to this node, and how much the node has spent or returned.
+/// The remainder is available for admitting requests locally.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slice {
     pub(super) granted: u64,
@@ -59,8 +61,8 @@ impl Slice {
     }
 }
 
-/// The reservations made in one slot of ledger time: the number still running, and the refunds from the completed
-/// reservations.
+/// The reservations that were made during one 100 ms slot of ledger time: how many are still running, and how much
+/// unused capacity the completed ones refund.
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     open: u64,
@@ -82,7 +84,8 @@ pub(super) struct LocalPool {
     pub(super) permits: Slice,
     pub(super) permits_base: u64,
     pub(super) in_use: u64,
-    /// The units used beyond reservations. The request rate never has an overrun.
+    /// For each rate limit, the tokens that requests used beyond what was reserved for them. Always 0 for the request
+    /// rate limit.
     pub(super) overruns: ByRate<u64>,
     pub(super) contended: bool,
     /// The log index of the reply that last set `contended`. Older replies are ignored.
@@ -93,10 +96,12 @@ pub(super) struct LocalPool {
     pub(super) mean_request_us: Option<u64>,
     /// Whether the pool has anything to report or request.
     pub(super) is_pending: bool,
-    /// Whether this process has ever used the pool, in which case the ledger might have state for it.
+    /// Whether this process has ever used the pool. If so, the ledger may have lease counters for it, which must be
+    /// reset when a new lease starts.
     pub(super) was_used: bool,
     pub(super) ack_state: AckState,
-    /// The refund slots in ascending order. The deque keeps its capacity, so recording a request does not allocate.
+    /// The open reservations and refunds for each 100 ms slot of ledger time, oldest first. The deque keeps its
+    /// capacity, so recording a request does not allocate.
     slots: VecDeque<Slot>,
     demand: Demand,
 }
@@ -127,12 +132,12 @@ impl LocalPool {
         self.terms.cost(spend)
     }
 
-    /// Returns the available units in the slice.
+    /// Returns the pool capacity that this node has been granted and can still use to admit requests locally.
     pub(super) fn free(&self) -> Amounts {
         Amounts::new(self.rates.map(|slice| slice.free()), self.permits_free())
     }
 
-    /// Returns the tokens that were spent in this epoch.
+    /// Returns the number of the pool's tokens that this node has spent under its current lease.
     pub(super) fn tokens_spent(&self) -> u64 {
         self.rates[0].spent
     }
@@ -145,12 +150,14 @@ impl LocalPool {
         cost.is_within(self.free())
     }
 
-    /// Spends `cost` from the slice.
+    /// Deducts a request's `cost` from the capacity that this node holds. `slot` is the time slot under which any
+    /// unused part will be refunded.
     pub(super) fn spend(&mut self, cost: Amounts, slot: u64) {
         self.spend_with_demand(cost, cost, slot);
     }
 
-    /// Spends `cost` from the slice, but counts only `demanded` toward the slice's target size.
+    /// Deducts `cost` from the capacity that this node holds, but counts only `demanded` as demand when sizing future
+    /// requests for capacity.
     fn spend_with_demand(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
         if cost == Amounts::default() {
             return;
@@ -164,15 +171,16 @@ impl LocalPool {
         self.ack_state.touch();
     }
 
-    /// Adds the units of a granted request to the counters and spends them. Batch requests do not count toward the
-    /// slice's target size.
+    /// Records a request that the leader granted individually, by adding its `cost` to both the granted and the spent
+    /// counters. A batch request does not count as demand when sizing future requests for capacity.
     pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, is_batch: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
         self.spend_with_demand(cost, if is_batch { Amounts::default() } else { cost }, slot);
     }
 
-    /// Records the units that a reservation in `slot` did not use.
+    /// Records a refund of `units` that were reserved during the time slot `slot` but not used, to be reported to the
+    /// leader.
     pub(super) fn refund(&mut self, slot: u64, units: ByRate<u64>) {
         if units == [0; 4] {
             return;
@@ -183,18 +191,21 @@ impl LocalPool {
         self.ack_state.touch();
     }
 
-    /// Keeps `slot` open for a future refund.
+    /// Registers one more source of refunds for the time slot `slot`, so that the slot is kept until the matching
+    /// [`Self::close_slot`] call.
     pub(super) fn open_slot(&mut self, slot: u64) {
         self.slot(slot).open += 1;
     }
 
-    /// Records that one reservation in `slot` will produce no more refunds.
+    /// Records that one of the reservations made during the time slot `slot` has ended and will produce no more
+    /// refunds.
     pub(super) fn close_slot(&mut self, slot: u64) {
         let entry = self.slot(slot);
         entry.open = entry.open.saturating_sub(1);
     }
 
-    /// Returns the entry for `slot`, creating it if necessary. It is almost always the last entry.
+    /// Returns the refund record for the time slot `slot`, creating it if necessary. It is almost always the last
+    /// element of `slots`.
     fn slot(&mut self, slot: u64) -> &mut Slot {
         let at = self.slots.partition_point(|entry| entry.refund.slot < slot);
         if self.slots.get(at).is_none_or(|entry| entry.refund.slot != slot) {
@@ -204,15 +215,16 @@ impl LocalPool {
         &mut self.slots[at]
     }
 
-    /// Returns the oldest slot that can still receive a refund. Requests that are not admitted yet use `next_slot` or
-    /// later.
+    /// Returns the oldest time slot for which this node may still report a refund. `next_slot` is the earliest slot
+    /// that a request which is not admitted yet can be assigned.
     fn oldest_slot(&self, next_slot: u64) -> u64 {
         let open = self.slots.iter().find(|entry| entry.open > 0);
         open.map_or(next_slot, |entry| entry.refund.slot.min(next_slot))
     }
 
-    /// Releases a permit to the slice, or directly to the ledger if requests are queued. Returns whether that must be
-    /// reported immediately.
+    /// Frees the concurrency permit of a completed request. The node keeps the permit for reuse if `may_stay` is set
+    /// and no requests are queued for the pool, and otherwise returns it to the ledger. The result is whether the
+    /// leader must be notified immediately.
     ///
     /// A permit from an earlier lease always goes to the ledger, which might have considered the request complete and
     /// granted the permit to another request. A batch request's permit also always goes to the ledger.
@@ -251,8 +263,8 @@ impl LocalPool {
         excess > 0
     }
 
-    /// Raises the slice's target size because the slice cannot cover another request in addition to the waiting
-    /// requests.
+    /// Records that the capacity that this node holds was too small for a request of size `cost`. Raises the amount
+    /// that the node wants to hold, allowing for the requests that are already waiting.
     pub(super) fn record_miss(&mut self, cost: Amounts) {
         let lacked = cost.zip_with(self.free(), u64::saturating_sub);
         let together = self.queue.non_batch_count() + 1;
@@ -266,20 +278,23 @@ impl LocalPool {
         Amounts::new(bursts, limits.concurrent.unwrap_or(0))
     }
 
-    /// Updates the target size of a slice that is running low, and returns whether the target grew.
+    /// Raises the amount of capacity that the node wants to hold, based on the usage in the current interval, and
+    /// returns whether that amount grew. Called when the node's capacity is running low.
     pub(super) fn outgrows_slice(&mut self) -> bool {
         let max_size = self.max_amounts();
         self.demand.grow(max_size)
     }
 
-    /// Adjusts the slice's target size to the last interval's usage, and releases any capacity beyond twice the target.
+    /// Recalculates how much capacity the node should hold, based on the usage in the interval that just ended. Returns
+    /// any capacity beyond twice that amount to the ledger.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
         self.demand.tick(elapsed_us, self.in_use);
         let keep = self.demand.target_size().map(|units| units.saturating_mul(2));
         self.release(Amounts { permits: keep.permits.saturating_sub(self.in_use), ..keep });
     }
 
-    /// Returns whether the slice is running out early.
+    /// Returns whether the capacity that this node holds is running low: a rate limit has less than a quarter of its
+    /// target amount left, or no concurrency permit is free.
     pub(super) fn is_low(&self) -> bool {
         let limits = self.terms.limits;
         let wanted = self.demand.target_size().rates();
@@ -288,13 +303,15 @@ impl LocalPool {
             || (limits.concurrent.is_some() && self.permits_free() == 0)
     }
 
-    /// Returns the request to send to the leader if the slice is below its target size.
+    /// Returns a request to the leader for more of the pool's capacity, or `None` if the node holds close to its target
+    /// amount.
     pub(super) fn lease_request(&self, pool: PoolId) -> Option<LeaseRequest> {
         let amounts = self.shortfall();
         (amounts != Amounts::default()).then_some(LeaseRequest { pool, amounts })
     }
 
-    /// Returns the amount by which the slice is below its target size, or zero if it is close to the target.
+    /// Returns how much capacity the node lacks to reach its target amount. The result is zero for each limit of which
+    /// it holds at least three quarters of the target.
     fn shortfall(&self) -> Amounts {
         let lacks = |limited: bool, wanted: u64, free: u64| {
             if limited && free < wanted - wanted / 4 { wanted - free } else { 0 }
@@ -333,7 +350,8 @@ impl LocalPool {
         self.mean_request_us = Some(self.mean_request_us.map_or(took_us, |request_us| (request_us * 7 + took_us) / 8));
     }
 
-    /// Returns whether this pool currently needs the lease.
+    /// Returns whether the node must keep renewing its lease for this pool, because it holds capacity, has running or
+    /// waiting requests, or has unacknowledged changes.
     pub(super) fn is_active(&self) -> bool {
         self.free() != Amounts::default()
             || self.in_use > 0
@@ -342,8 +360,8 @@ impl LocalPool {
             || !self.ack_state.is_acked()
     }
 
-    /// Returns the pool's report for message `number`, if there is anything to report. Requests that are not admitted
-    /// yet use `next_slot` or later.
+    /// Returns the pool's usage report for outgoing message `number`, or `None` if there are no unacknowledged changes.
+    /// `next_slot` is the earliest refund slot that a request which is not admitted yet can be assigned.
     pub(super) fn report(&mut self, pool: PoolId, number: u64, next_slot: u64) -> Option<PoolReport> {
         if !self.ack_state.report_in(number) {
             return None;
@@ -376,7 +394,8 @@ impl LocalPool {
         }
     }
 
-    /// Resets the counters for a new epoch. Only the requests in flight and the overruns carry over.
+    /// Resets the counters when the node gets a new lease (epoch). Only the permits of running requests and the totals
+    /// in `overruns` carry over.
     pub(super) fn start_epoch(&mut self) {
         self.rates = ByRate::default();
         self.permits = Slice { granted: self.in_use, ..Slice::default() };

@@ -8,18 +8,21 @@ use crate::entry::{LeaseRequest, PoolReport};
 use crate::model::{PoolId, PoolTerms};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node's state for all pools. A pool that is in none of the sets below holds no capacity and has not been used
-/// recently.
+/// A node's state for all pools, with indexes of the pools that are pending, held or recently used. Pools in none of
+/// these indexes are idle and are skipped during periodic work.
 #[derive(Debug, Default)]
 pub(super) struct LocalPools {
     rows: BTreeMap<PoolId, LocalPool>,
     /// The pools that have changed. A pool stays here until it has nothing left to report or request.
     pending: BTreeSet<PoolId>,
-    /// The pools that are not pending, but for which the node holds capacity.
+    /// The pools of which this node holds capacity, but for which it has nothing to report to or request from the
+    /// leader.
     held: BTreeSet<PoolId>,
-    /// The remaining pools that were used recently.
+    /// The pools that were used recently but are in neither `pending` nor `held`. Their demand history is still
+    /// updated.
     recently_used: BTreeSet<PoolId>,
-    /// The number of intervals for which the node has kept its lease without a long interruption.
+    /// The number of consecutive renewal intervals for which the node has kept its lease without a long gap. When an
+    /// idle pool is used again, its demand history starts with this many intervals of zero usage.
     lease_intervals: usize,
 }
 
@@ -28,7 +31,8 @@ impl LocalPools {
         self.rows.get(&id)
     }
 
-    /// Returns a pool for modification, and marks it as pending.
+    /// Returns a pool for modification, and adds it to `pending` so that its changes are considered for the next
+    /// message to the leader.
     pub(super) fn get_mut(&mut self, id: PoolId) -> Option<&mut LocalPool> {
         let local_pool = self.rows.get_mut(&id)?;
         if !local_pool.is_pending {
@@ -41,7 +45,8 @@ impl LocalPools {
         Some(local_pool)
     }
 
-    /// Sets a pool's limits, and returns whether the change released any capacity.
+    /// Sets a pool's limits. If they changed, all unused capacity of the pool is returned to the ledger, and the result
+    /// is whether there was any.
     pub(super) fn set_terms(&mut self, id: PoolId, terms: PoolTerms) -> bool {
         let known = self.rows.entry(id).or_insert_with(|| LocalPool::new(terms)).terms;
         if known == terms {
@@ -59,12 +64,14 @@ impl LocalPools {
         }
     }
 
-    /// Returns whether any pool currently needs the lease.
+    /// Returns whether the node must keep renewing its lease, because some pool holds capacity, has running or waiting
+    /// requests, or has unacknowledged changes.
     pub(super) fn has_active(&self) -> bool {
         !self.held.is_empty() || self.pending().any(|(_, local_pool)| local_pool.is_active())
     }
 
-    /// Ends an interval, and releases the capacity that is no longer in demand.
+    /// Updates each pool's demand estimate at the end of a renewal interval, and releases the capacity that the node no
+    /// longer needs.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
         self.lease_intervals = intervals_after_tick(self.lease_intervals, elapsed_us);
         let rows = &mut self.rows;
@@ -83,8 +90,8 @@ impl LocalPools {
         self.recently_used.retain(|&id| rests(id));
     }
 
-    /// Returns the pool reports for message `number`. `next_slot` returns the earliest slot of the requests that are
-    /// not admitted yet.
+    /// Returns the pools' usage reports for outgoing message `number`. For each pool, `next_slot` returns the earliest
+    /// refund slot that a request which is not admitted yet can be assigned.
     pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&LocalPool) -> u64) -> Vec<PoolReport> {
         let rows = &mut self.rows;
         let reports = self.pending.iter().filter_map(|&id| {
@@ -95,7 +102,8 @@ impl LocalPools {
         reports.collect()
     }
 
-    /// Returns the requests to top up the slices of uncontended pools.
+    /// Returns the requests to the leader for more capacity, one for each pool of which the node holds too little.
+    /// Pools for which requests are queued at the leader are skipped.
     pub(super) fn lease_requests(&self) -> Vec<LeaseRequest> {
         let uncontended = self.pending().filter(|(_, local_pool)| !local_pool.contended);
         uncontended.filter_map(|(id, local_pool)| local_pool.lease_request(id)).collect()
@@ -121,8 +129,8 @@ impl LocalPools {
         });
     }
 
-    /// Starts a new epoch for each pool that this process has ever used. The ledger cannot have lease state for any
-    /// other pool.
+    /// Resets the counters of each pool that this process has ever used, because the node has a new lease (epoch).
+    /// Other pools are skipped, because the ledger has no lease state for them.
     pub(super) fn start_epoch(&mut self) {
         let used = self.rows.iter().filter(|(_, local_pool)| local_pool.was_used).map(|(&id, _)| id);
         for id in used.collect::<Vec<_>>() {

@@ -8,7 +8,8 @@ use crate::model::Priority;
 use crate::time::BootTime;
 use std::collections::BTreeMap;
 
-/// The minimum length of a measurement period. A period also covers at least `PERIOD_REQUESTS_MIN` served requests.
+/// The minimum length in microseconds of a period over which the queue's throughput is measured. A period also lasts
+/// until at least `PERIOD_REQUESTS_MIN` requests have been served.
 const PERIOD_US_MIN: u64 = 5_000_000;
 const PERIOD_REQUESTS_MIN: u64 = 8;
 

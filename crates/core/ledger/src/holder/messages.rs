@@ -10,8 +10,8 @@ use crate::model::Epoch;
 use crate::time::{BootTime, LEASE_US, RENEW_US, Stamp, lease_end};
 use std::collections::BTreeMap;
 
-/// The maximum time between messages while there are started requests to report. The callers' rate limits refill only
-/// after that report. This is a batching delay and not a timeout.
+/// The maximum time in microseconds that a node waits before it tells the leader that granted requests have started.
+/// The delay lets reports be batched, but is short because the callers' rate limits refill only after the report.
 const START_REPORT_DELAY_US: u64 = 50_000;
 
 /// The maximum number of waiting requests in one message. A new leader must be sent all waiting requests, and there can
@@ -99,8 +99,8 @@ impl LeaseHolder {
         })
     }
 
-    /// Credits a newly waiting request with `waited_us` of earlier waiting. A request that could not use its grant in
-    /// time thereby keeps its place in the queue.
+    /// Moves the arrival time of the waiting request `id` back by `waited_us`. A request that is queued again because
+    /// it could not use its grant in time thereby keeps its place in the queue.
     pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.queued_at = BootTime(waiting.queued_at.0.saturating_sub(waited_us));
@@ -139,7 +139,8 @@ impl LeaseHolder {
         queued
     }
 
-    /// Stops waiting for replies after a leader change or a reconnect, because the messages in flight might be lost.
+    /// Gives up on the unanswered messages to the leader, and marks all waiting requests to be sent again. Called after
+    /// a leader change or a reconnect, when those messages may have been lost.
     pub fn resend_unanswered(&mut self) {
         self.in_flight = None;
         self.urgent |= !self.waiting.is_empty();
@@ -278,8 +279,8 @@ impl LeaseHolder {
         }
     }
 
-    /// Handles a grant for which no request is waiting. The grant is a caller slice, a duplicate, or a grant for a
-    /// request that has left the queue, in which case it is returned.
+    /// Handles a grant whose sequence number matches no waiting request. A requested caller slice is accepted, a
+    /// duplicate is ignored, and a grant for a request that has left the queue is returned to the ledger.
     fn apply_decision_without_wait(&mut self, now: BootTime, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
         let is_current_lease = *epoch == self.lease_id.epoch;
@@ -296,8 +297,8 @@ impl LeaseHolder {
         }
     }
 
-    /// Starts a new epoch after the ledger has expired the lease. All grants under the old lease are void, and waiting
-    /// requests are sent again.
+    /// Switches to the new lease `epoch` after the ledger has expired the previous lease. Capacity granted under the
+    /// old lease becomes invalid, and the waiting requests are sent to the leader again.
     fn start_epoch(&mut self, epoch: Epoch) {
         self.lease_id.epoch = epoch;
         self.lease_until = BootTime(0);
@@ -344,8 +345,8 @@ impl LeaseHolder {
     }
 }
 
-/// Returns the oldest slot that a request which is not admitted yet can refund to. The first waiting request is the
-/// oldest.
+/// Returns the earliest time slot under which a request that is not admitted yet could later refund capacity. That is
+/// the arrival slot of the pool's oldest waiting request, or the current slot if no request is waiting.
 fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, WaitingRequest>, local_pool: &LocalPool) -> u64 {
     let first = local_pool.queue.ids().next().and_then(|id| waiting.get(&id));
     first.map_or(now, |first| first.stamp).slot()

@@ -54,11 +54,13 @@ pub struct Ticket {
     epoch: Epoch,
     amounts: Amounts,
     slot: u64,
-    /// The pool's tokens that were spent under this lease, including this request's tokens.
+    /// The total number of the pool's tokens that this node had spent under the lease when it issued the ticket,
+    /// including this request's tokens.
     tokens_spent: u64,
     /// The time at which the ticket was issued.
     issued_at: BootTime,
-    /// The reservation that holds the tenants' capacity: either the request's own or a caller slice.
+    /// The sequence number of the reservation that covers this request against its caller's limits, if any. It is
+    /// either the request's own reservation or one shared by many requests (a caller slice).
     seq: Option<u64>,
     /// The request's maximum usage.
     max_usage: Spend,
@@ -87,7 +89,7 @@ pub struct RemainingQuota {
 enum TicketSource {
     /// The node's lease, or a grant from the leader.
     Lease,
-    /// The node's own share.
+    /// The node's fixed share of the pool in `fair_share` mode, which it can use without the leader.
     Share,
     /// No source, because limits are not being enforced.
     Unlimited,
@@ -122,7 +124,8 @@ pub enum WaitOutcome {
         ticket: Ticket,
         /// The request's 1-based queue position on arrival, or `None` if it did not wait in the leader's queue.
         position: Option<u32>,
-        /// Whether aging moved the request ahead of requests with a higher priority.
+        /// Whether the request was granted ahead of higher-priority requests, because its long wait had raised its
+        /// priority (aging).
         aged: bool,
     },
     /// A tenant's limit rejected the request.
@@ -145,7 +148,8 @@ pub struct LeaseHolder {
     lease_id: LeaseId,
     is_registered: bool,
     lease_until: BootTime,
-    /// The time until which the lease is kept alive for requests that consume none of its capacity.
+    /// The time until which the node keeps renewing its lease after admitting a request that used no pool capacity.
+    /// Such a request leaves no trace in the counters, but the next request will need the lease too.
     keep_alive_until: BootTime,
     stamp: Stamp,
     /// The most recent time that was passed in.
@@ -158,7 +162,8 @@ pub struct LeaseHolder {
     next_wait_id: u64,
     absorbed: Vec<(u64, AckState)>,
     ends: Vec<(ReservationEnd, AckState)>,
-    /// The running reservations that hold tenant capacity, and whether completing each releases any capacity.
+    /// The running requests that have their own reservation, keyed by its sequence number. The value is `true` if
+    /// completing the request frees capacity for others, so that its end must be reported immediately.
     running_reservations: BTreeMap<u64, bool>,
     term: u64,
     message_number: u64,
@@ -168,11 +173,12 @@ pub struct LeaseHolder {
     unanswered_since: Option<BootTime>,
     last_tick: BootTime,
     urgent: bool,
-    /// The quota windows according to the node's wall clock.
+    /// The current quota windows (day, month and quarter hour) according to this node's wall clock.
     windows: Windows,
     /// The ledger's current quota windows.
     ledger_windows: Windows,
-    /// Whether the ledger's windows are behind the wall clock.
+    /// Whether the wall clock has entered a new day, month or quarter hour that the ledger's quota windows have not
+    /// advanced to yet.
     roll_is_due: bool,
     caller_slices: CallerSlices,
     own_shares: OwnShares,
@@ -184,7 +190,8 @@ struct WaitingRequest {
     request: Request,
     seq: u64,
     queued_at: BootTime,
-    /// The latest known ledger time when the request arrived. Its refund slot cannot be earlier.
+    /// The latest ledger time that the node knew when the request arrived. The request's reservation, and so any refund
+    /// of it, cannot be dated earlier.
     stamp: Stamp,
     /// The time at which the request was last sent to the leader, or `None` if the leader might not have it.
     last_sent_at: Option<BootTime>,
@@ -195,7 +202,8 @@ struct WaitingRequest {
 }
 
 impl Ticket {
-    /// Returns the number of the reservation that holds the tenants' capacity, if any.
+    /// Returns the sequence number of the reservation that covers this request against its caller's limits, if there is
+    /// one.
     pub fn reservation(&self) -> Option<u64> {
         self.seq
     }
@@ -215,13 +223,15 @@ impl Ticket {
         self.epoch
     }
 
-    /// Returns the pool's tokens that the node has spent under the ticket's lease, including this request's tokens. The
-    /// last such value in the journal shows how much of a lost slice was never spent.
+    /// Returns the total number of the pool's tokens that the node had spent under its lease when it issued this
+    /// ticket, including this request's tokens. If the node is lost, the last such value in its journal shows how much
+    /// of its leased capacity was never spent.
     pub fn tokens_spent(&self) -> u64 {
         self.tokens_spent
     }
 
-    /// Returns whether the node issued the ticket on its own, without a lease or the leader.
+    /// Returns whether the ticket was issued without a lease or the leader, either from the node's fixed share of the
+    /// pool or because the pool failed open.
     pub fn is_without_lease(&self) -> bool {
         self.source != TicketSource::Lease
     }
@@ -272,8 +282,9 @@ impl LeaseHolder {
         self.stamp = stamp;
     }
 
-    /// Sets the quota windows of the wall clock and the ledger. While the ledger is behind, even an idle node sends
-    /// messages, because the leader needs a majority to report the new windows.
+    /// Sets the current quota windows (day, month and quarter hour) according to the wall clock and to the ledger.
+    /// While the ledger is behind, even an idle node sends messages, because the leader advances the windows only after
+    /// a majority of nodes has reported the new ones.
     pub fn set_windows(&mut self, wall_clock: Windows, ledger: Windows) {
         self.windows = wall_clock;
         self.ledger_windows = ledger;
@@ -281,7 +292,8 @@ impl LeaseHolder {
             wall_clock.day > ledger.day || wall_clock.month > ledger.month || wall_clock.quarter > ledger.quarter;
     }
 
-    /// Enables slices of all caller limits instead of only token quotas. The cluster level must support this.
+    /// Allows the node to reserve capacity in advance for all types of caller limits, instead of only for token quotas.
+    /// Call this only once the cluster's feature level supports it.
     pub fn enable_all_kinds(&mut self) {
         self.caller_slices.enable_all_kinds();
     }
@@ -394,7 +406,9 @@ impl LeaseHolder {
         Decision::Wait(id)
     }
 
-    /// Returns whether the request's headers can still be sent (rule g).
+    /// Returns whether the ticket's send deadline has not passed yet. It is checked right before the request's headers
+    /// are sent upstream, so that a delayed request cannot use capacity from an expired lease (rule g in the crate
+    /// documentation).
     pub fn can_send(&self, now: BootTime, ticket: &Ticket) -> bool {
         !self.rules.send_checked_again || now < ticket.send_by
     }
@@ -541,7 +555,8 @@ impl LeaseHolder {
         self.pools.get_mut(pool).into_iter().for_each(|local_pool| local_pool.queue.remove_served(now, id));
     }
 
-    /// Turns a granted hold into a ticket. Returns `None` if the grant arrived too late and must be returned.
+    /// Converts the leader's grant for a waiting request into a ticket. Returns `None` if the lease under which it was
+    /// granted is no longer valid, in which case the caller must return the grant.
     fn accept_grant(&mut self, now: BootTime, waiting: &WaitingRequest, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
         let leased = !self.rules.holder_checks_expiry || now < self.lease_until;
         if epoch != self.lease_id.epoch || !leased {

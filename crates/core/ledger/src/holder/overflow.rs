@@ -9,23 +9,28 @@ use super::LeaseHolder;
 use crate::model::{ByRate, PoolId};
 use crate::time::{BootTime, Stamp, discount_drift};
 
-/// The time for which a share keeps donating its overflow after a check finds the common part short of capacity. Each
-/// check reads this node's own ledger, so network distance cannot affect it.
+/// How long, in microseconds, a node keeps donating the refill that overflows its full share after it sees that the
+/// common part of the pool is short of capacity. The check reads the node's local copy of the ledger, so network
+/// latency does not affect it.
 const DONATION_PERIOD_US: u64 = 2_000_000;
 
-/// The state for tracking a share's overflow.
+/// Tracks the refill that overflows a node's fixed share of a pool when the share's buckets are full, so that it can be
+/// donated to the part of the pool that all nodes use.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overflow {
-    /// For each rate limit, the total overflow at the last donation, and the refund slot for any overflow since then.
+    /// For each rate limit, the bucket's cumulative overflow at the last donation, and the time slot under which later
+    /// overflow will be refunded. `None` while that limit's overflow is not being donated.
     donated: ByRate<Option<(u128, u64)>>,
-    /// The slot of the last check.
+    /// The slot of ledger time in which `donate_overflow` last ran for this pool.
     slot: u64,
-    /// The time until which the common part is assumed to be short of capacity.
+    /// The time until which overflow is donated, because the part of the pool that all nodes use was recently short of
+    /// capacity.
     short_until: BootTime,
 }
 
 impl LeaseHolder {
-    /// Donates the overflow of the node's share since the last check to the common part of the pool.
+    /// Donates the refill that has overflowed the node's full share of pool `id` since the last call. It goes to the
+    /// common part of the pool, which all nodes can use.
     ///
     /// `is_short` is whether demand exceeds the common part's capacity, according to this node's copy of the ledger.
     pub fn donate_overflow(&mut self, now: BootTime, id: PoolId, is_short: bool) {

@@ -4,7 +4,8 @@ use super::{LeaseHolder, Request, WaitId};
 use crate::model::Dimension;
 
 impl LeaseHolder {
-    /// Returns the limit of the pool that can never admit this request, and the largest request that the limit admits.
+    /// Checks whether a request is too large for its pool to ever admit. If so, returns the limit that it exceeds and
+    /// the maximum amount that this limit allows.
     pub fn exceeded_limit(&self, request: &Request) -> Option<(Dimension, u64)> {
         let limit = self.pools.get(request.pool)?.terms.exceeded_limit(request.spend)?;
         (!self.own_shares.can_ever_admit(request)).then_some(limit)

@@ -11,23 +11,27 @@ use crate::state::Bucket;
 use crate::time::{BootTime, SEND_TIMEOUT_US, Stamp, discount_drift};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of headroom minimums that a share's bucket keeps.
+/// The number of time slots for which the token bucket of a node's share remembers its minimum headroom (free space).
+/// The bucket uses this history to cap refunds.
 const SHARE_SLOTS: usize = 1_024;
 
-/// The node's shares of all pools, and the delay before degraded modes take effect.
+/// This node's fixed shares of the pools, which it can use without the leader, and the settings for serving requests
+/// while it is cut off from the cluster.
 #[derive(Debug, Default)]
 pub(super) struct OwnShares {
     /// The time that requests wait without a lease before degraded modes take effect. `None` means forever.
     degraded_after_us: Option<u64>,
     policy_config: Option<Config>,
     pub(super) pools: BTreeMap<PoolId, OwnShare>,
-    /// The shares on this node's disk that must be reported to the ledger.
+    /// The shares that this node has saved to disk and still has to report to the ledger, as pairs of pool ID and share
+    /// version.
     pub(super) persisted: Vec<(PoolId, u64)>,
     served_from_shares: u64,
     served_without_limits: u64,
 }
 
-/// A pool's degraded mode, and the node's share of the pool.
+/// This node's fixed share of one pool's capacity, and the mode in which it serves the pool while it cannot reach a
+/// majority of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct OwnShare {
     mode: DegradedMode,
@@ -35,9 +39,11 @@ pub(super) struct OwnShare {
     limits: Option<PoolLimits>,
     pub(super) buckets: ByRate<Option<Bucket>>,
     pub(super) overflow: Overflow,
-    /// The permit limit that already applies while a reduction of the share is pending.
+    /// The concurrency limit of a share change that has not been saved to disk yet. It is enforced right away, so that
+    /// the running requests can drop to the new limit first.
     pending_permit_limit: Option<u64>,
-    /// The time until which requests from an earlier process might still be in flight.
+    /// The time from which the share's concurrency permits can be used. Until then, requests from the node's previous
+    /// process might still be running.
     permits_from: BootTime,
     in_use: u64,
 }
@@ -82,7 +88,8 @@ impl OwnShare {
         }
     }
 
-    /// Takes a request's cost from the share if it is available, and returns the request's refund slot.
+    /// Deducts a request's `cost` from the share. Returns the time slot under which any unused part will be refunded,
+    /// or `None` if the share has too little capacity.
     fn take(&mut self, now: BootTime, cost: Amounts, rules: Rules) -> Option<u64> {
         self.limits?;
         let stamp = Stamp(discount_drift(now));
@@ -157,8 +164,9 @@ impl LeaseHolder {
         }
     }
 
-    /// Prepares to change the share to `next` by applying the new permit limit immediately. Returns whether the permits
-    /// in use fit, so that the change can be written to disk.
+    /// Prepares to change the node's share of `pool` to `next`, by enforcing the new concurrency limit immediately.
+    /// Returns whether the running requests fit within that limit, which must be true before the change is saved to
+    /// disk.
     ///
     /// While requests from an earlier process might be in flight, their number is unknown, so the share cannot give up
     /// any permits.
@@ -182,7 +190,8 @@ impl LeaseHolder {
         self.own_shares.pools.get(&pool).map_or(DegradedMode::FailClosed, |share| share.mode)
     }
 
-    /// Returns whether the node has had neither a lease nor a reply for long enough that degraded modes are in effect.
+    /// Returns whether the node is cut off from the cluster, meaning that it has had neither a valid lease nor a reply
+    /// from the leader for `degraded_after_us`. Each pool's degraded mode then applies.
     pub fn is_partitioned(&self, now: BootTime) -> bool {
         let since = self.unanswered_since.map(|since| since.max(self.lease_until));
         since
@@ -190,7 +199,8 @@ impl LeaseHolder {
             .is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
     }
 
-    /// Returns the number of requests that were served from shares, and the number served without limits.
+    /// Returns how many requests this node admitted without a lease, as `(from its fixed shares of pools, without any
+    /// limits because the pool failed open)`.
     pub fn served_without_lease(&self) -> (u64, u64) {
         (self.own_shares.served_from_shares, self.own_shares.served_without_limits)
     }
@@ -216,8 +226,8 @@ impl LeaseHolder {
         unservable
     }
 
-    /// Admits waiting requests from the node's own shares in priority order. If a pool has failed open, its requests
-    /// are admitted without limits.
+    /// Admits as many waiting requests as possible without the leader, in priority order, and returns their outcomes.
+    /// Requests use the node's fixed share of their pool, or are admitted without limits if the pool has failed open.
     pub fn serve(&mut self, now: BootTime) -> Vec<(WaitId, WaitOutcome)> {
         let mut served = Vec::new();
         if self.own_shares.pools.is_empty() {

@@ -7,12 +7,12 @@
 use super::LeaseHolder;
 use crate::time::{BootTime, RENEW_US};
 
-/// The maximum time that a node waits for a reply before it sends everything again. A reply that arrives later is still
-/// used, so distance can only cause a redundant message.
+/// The time in microseconds that a node waits for the leader's reply before it resends everything that is
+/// unacknowledged. A reply that arrives later is still used, so high latency can only cause a redundant message.
 const REPLY_TIMEOUT_US: u64 = 2 * RENEW_US;
 
-/// Urgent messages per round trip. Each repeats everything that is unacknowledged, so more messages would mostly add
-/// repeats.
+/// The maximum number of urgent messages that a node sends to a distant leader per round trip. Each message repeats
+/// everything that is unacknowledged, so sending more would mostly add duplicates.
 const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 
 /// A message that has no reply yet.
@@ -24,26 +24,29 @@ pub(super) struct SentMessage {
     pub(super) deferrable: bool,
 }
 
-/// The state for sending messages that overtake earlier messages.
+/// The state that lets a node send urgent messages to a distant leader without waiting for the replies to its earlier
+/// messages.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    /// The minimum time between urgent messages; `None` if they wait for the previous reply.
+    /// The minimum time between urgent messages in microseconds, or `None` if each message must wait for the reply to
+    /// the previous one.
     spacing_us: Option<u64>,
-    /// The unacknowledged message that requested slices of pools. These requests are relative, so a repeat would be
-    /// granted twice.
+    /// The number of the unacknowledged message that asked the leader for more pool capacity, if any. Such requests ask
+    /// for an additional amount, so repeating them in the next message would get them granted twice.
     pub(super) lease_requests_in: Option<u64>,
     /// The send time of the newest acknowledged message.
     pub(super) acknowledged_until: BootTime,
 }
 
 impl LeaseHolder {
-    /// Sets the measured round-trip time to a distant leader or majority; `None` if both are nearby.
+    /// Sets the measured round-trip time to a distant leader or Raft majority, which determines how often urgent
+    /// messages are sent without waiting for a reply. Pass `None` if both are nearby.
     pub fn set_round_trip(&mut self, round_trip_us: Option<u64>) {
         self.pacing.spacing_us = round_trip_us.map(|round_trip_us| round_trip_us / MESSAGES_PER_ROUND_TRIP);
     }
 
-    /// Returns whether a message is to be sent without waiting for a reply: now, or at [`Self::next_message_due`] if it
-    /// overtakes another.
+    /// Returns whether the node has an urgent message that need not wait for the reply to its previous message. The
+    /// message is due at the time that [`Self::next_message_due`] returns.
     pub fn is_urgent(&self) -> bool {
         self.urgent && self.in_flight.is_none_or(|sent| sent.deferrable || self.overtakes_after_us(sent).is_some())
     }
@@ -58,13 +61,14 @@ impl LeaseHolder {
         }
     }
 
-    /// Returns whether a message sent now only adds to the ones in flight, instead of replacing them.
+    /// Returns whether a message sent now would overtake an earlier message whose reply is still expected. Such a
+    /// message supplements the earlier one, whereas a message sent after a reply timeout resends everything.
     pub(super) fn is_overtaking(&self, now: BootTime) -> bool {
         self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.sent_at.0 + REPLY_TIMEOUT_US)
     }
 
-    /// Returns the delay after which a message can overtake `sent`. Returns `None` if the leader is unresponsive, so
-    /// that the last message times out and everything is sent again.
+    /// Returns how long after `sent` an urgent message can be sent without waiting for the reply. Returns `None` if the
+    /// leader is nearby, or if it is unresponsive, so that `sent` times out and everything is sent again.
     fn overtakes_after_us(&self, sent: SentMessage) -> Option<u64> {
         let is_responsive = self.unanswered_since.is_none_or(|since| sent.sent_at.0 < since.0 + 2 * REPLY_TIMEOUT_US);
         self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_TIMEOUT_US))

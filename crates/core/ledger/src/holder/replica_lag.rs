@@ -7,21 +7,25 @@ use super::{LeaseHolder, WaitId, WaitOutcome};
 use crate::entry::Reply;
 use crate::time::{BootTime, RENEW_US};
 
-/// The time for which the node's ledger can lag behind the replies, because the log uses a separate connection.
+/// How long, in microseconds, the node's copy of the ledger may lag behind the leader's replies before further replies
+/// are held back. Some lag is normal, because log entries arrive over a separate connection.
 ///
 /// Nothing fails after this time. A reply from a distant leader just waits for its log entry, which was sent at the
 /// same time.
 const LAG_TOLERANCE_US: u64 = 2 * RENEW_US;
 
-/// The maximum number of held replies. Dropping a reply is safe, because everything important is resent.
+/// The maximum number of leader replies that are buffered while the node's copy of the ledger catches up. The oldest
+/// reply is dropped beyond that, which is safe because everything important is resent.
 const HELD_REPLIES_MAX: usize = 64;
 
-/// The progress of the node's own ledger relative to the leader's replies.
+/// Tracks whether the node's copy of the ledger lags behind the log index in the leader's replies, and buffers the
+/// replies while it does.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag {
     /// The last applied log index. If it was never set, the ledger is considered up to date.
     applied: Option<u64>,
-    /// A reply's log index that is not applied yet, and the time since which the node might have missed entries.
+    /// The log index from a leader's reply that this node has not applied yet, and the time since which the node may
+    /// have been missing log entries. `None` if the node has caught up.
     awaited: Option<(u64, BootTime)>,
     held: Vec<Reply>,
 }
@@ -37,8 +41,9 @@ impl ReplicaLag {
 }
 
 impl LeaseHolder {
-    /// Processes a reply, and returns the leader's decisions on waiting requests. The reply is held while the node's
-    /// ledger is lagging.
+    /// Processes a reply from the leader, and returns the outcomes of the waiting requests that it decides. If the
+    /// node's copy of the ledger lags too far behind, the reply is buffered until [`Self::set_applied`] shows that it
+    /// has caught up.
     pub fn handle_reply(&mut self, now: BootTime, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
         if self.replica_lag.is_behind(now, reply.index, self.unanswered_since.unwrap_or(now)) {
             if self.replica_lag.held.len() == HELD_REPLIES_MAX {

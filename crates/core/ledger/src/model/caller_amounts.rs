@@ -4,7 +4,7 @@ use super::{ByRate, Spend};
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// An amount of a caller's limits, for any number of requests.
+/// The tokens, cost, request count and concurrency permits that one or more requests consume from a caller's limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallerAmounts {
     /// The tokens and cost, which count toward rate limits and quotas.
@@ -16,7 +16,8 @@ pub struct CallerAmounts {
 }
 
 impl CallerAmounts {
-    /// Creates an amount that consists only of quota tokens. Below cluster level 3, slices contain nothing else.
+    /// Creates an amount with only `tokens` set, for reserving from a token quota. Below cluster feature level 3, this
+    /// is the only kind of amount that a node can reserve for a caller in advance.
     pub fn tokens(tokens: u64) -> Self {
         Self { spend: Spend::tokens(tokens), ..Self::default() }
     }
@@ -31,7 +32,8 @@ impl CallerAmounts {
         self.spend.rates(self.requests)
     }
 
-    /// Returns whether the amount consists only of quota tokens.
+    /// Returns whether every field except `spend.tokens` is zero, as in an amount that is reserved only from a token
+    /// quota.
     pub fn is_tokens_only(self) -> bool {
         self == Self::tokens(self.spend.tokens)
     }

@@ -7,7 +7,7 @@ use super::{Scope, ScopeKind};
 
 const MODELS_TAG: &[u8; 6] = b"/model";
 const END_USER_TAG: &[u8; 6] = b"/named";
-/// The number of leading bytes that a per-model scope copies from its owner's ID.
+/// The number of leading ID bytes that a per-model scope shares with the key, user or team that it belongs to.
 const OWNER_BYTES: usize = 7;
 
 impl Scope {
@@ -20,12 +20,14 @@ impl Scope {
         Self { id, ..self }
     }
 
-    /// Returns whether this scope counts its owner's usage of a set of models.
+    /// Returns whether this is a per-model scope, which counts the usage of a specific set of models by one key, user
+    /// or team.
     pub fn is_per_model(self) -> bool {
         self.id.ends_with(MODELS_TAG)
     }
 
-    /// Returns the lowest and highest possible IDs of this per-model scope's owner.
+    /// Returns the inclusive `[lowest, highest]` range that contains the ID of the key, user or team that this
+    /// per-model scope belongs to. The exact ID is unknown, because the scope keeps only its first bytes.
     pub fn owner_ids(self) -> [[u8; 16]; 2] {
         [0, 0xff].map(|rest| std::array::from_fn(|at| if at < OWNER_BYTES { self.id[at] } else { rest }))
     }

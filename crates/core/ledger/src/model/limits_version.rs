@@ -14,26 +14,30 @@ impl TenantLimits {
         sort_key(self.version) > sort_key(version)
     }
 
-    /// Returns whether these limits match `other`, which has the same version, except for a larger request burst.
-    /// Builds from level 6 onward use a larger default burst.
+    /// Returns whether these limits equal `other` except for a larger request burst, ignoring the time zone. Two copies
+    /// of the same version can differ like this, because builds at cluster level 6 and later use a larger default
+    /// burst.
     pub(crate) fn has_larger_burst(&self, other: &Self) -> bool {
         let [burst, other_burst] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
         burst > other_burst && Self { requests: other.requests, clock: other.clock, ..*self } == *other
     }
 
-    /// Returns the time zone offset from the newer of two copies. The offset can change without a new version.
+    /// Returns the tenant's most recent time zone offset, taken from either these limits or `other`. Comparing versions
+    /// is not enough, because the offset can change without a new version, e.g. for daylight saving time.
     pub(crate) fn latest_clock(&self, other: &Self) -> Option<LocalClock> {
         let is_of_same = other.store_version() == self.store_version();
         let is_later = is_of_same && other.clock.map(|clock| clock.since) > self.clock.map(|clock| clock.since);
         if is_later || other.is_newer_than(self.version) { other.clock } else { self.clock }
     }
 
-    /// Returns the version that the key store assigned.
+    /// Returns the part of `version` that the key store assigned, without the upper bits that count changes made by
+    /// schedules.
     pub fn store_version(&self) -> u64 {
         sort_key(self.version).0
     }
 
-    /// Returns the same limits with the version for schedule change number `change`.
+    /// Returns a copy of these limits whose version combines the key store's version with `change`, the number of the
+    /// schedule change that produced them.
     pub(crate) fn with_schedule_version(self, change: u64) -> Self {
         Self { version: self.store_version() | change << STORE_BITS, ..self }
     }

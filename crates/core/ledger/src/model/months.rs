@@ -20,7 +20,7 @@ pub(super) fn month_from_day(day: u64) -> u64 {
     (age * 400 + year) * 12 + month + 2 - 1970 * 12
 }
 
-/// Returns the first day of `month`.
+/// Returns the first day of `month`, in days since 1970-01-01. `month` is counted from January 1970.
 pub(super) fn first_day(month: u64) -> u64 {
     let month = month.saturating_add(1970 * 12 - 2);
     let year = month / 12;

@@ -132,7 +132,8 @@ impl QuotaKind {
         }
     }
 
-    /// Returns whether nodes can hold slices of this quota type.
+    /// Returns whether a node can reserve part of this type of quota in advance to admit requests locally. Request
+    /// quotas and hourly quotas cannot be reserved in this way.
     pub(crate) fn is_lendable(self) -> bool {
         self.unit() != QuotaUnit::Requests && self.window() != QuotaWindow::Hour
     }

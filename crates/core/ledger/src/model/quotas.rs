@@ -9,7 +9,8 @@ use std::fmt;
 
 const KIND_COUNT: usize = QuotaKind::ALL.len();
 
-/// The number of quota types in release 1. Human-readable output shows only these unless a later type is set.
+/// The number of quota types that existed in release 1. Human-readable serialization lists only that many types, unless
+/// the tenant has a quota of a newer type.
 const RELEASE_1_KINDS: usize = 4;
 const SHOWN_KIND_COUNTS: [usize; 3] = [RELEASE_1_KINDS, 6, KIND_COUNT];
 
@@ -69,8 +70,9 @@ impl Quotas {
     }
 }
 
-/// Serializes the quotas as a tuple of the types that the format version supports. Human-readable output, which digests
-/// also use, includes later types only if any of them is set.
+/// Serializes the quotas as a tuple with one element per quota type. Binary formats include every type that the format
+/// version supports. Human-readable formats, from which state digests are computed, omit the types added in later
+/// releases unless one of them is set.
 impl Serialize for Quotas {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let kinds = if serializer.is_human_readable() {

@@ -29,10 +29,12 @@ impl RateKind {
 pub struct PoolTerms {
     /// The effective limits.
     pub limits: PoolLimits,
-    /// Whether each rate is limited only by the provider. A request that is larger than such a bucket takes the whole
-    /// bucket, and the provider decides whether the request is too large.
+    /// For each rate limit, whether it comes only from the provider and not from the gateway's configuration. The
+    /// gateway does not reject a request that exceeds such a limit's burst size. It charges the whole bucket and lets
+    /// the provider decide.
     pub limited_by_provider: ByRate<bool>,
-    /// Whether a full bucket admits a request that is larger than the burst size (rule t).
+    /// Whether a request that is larger than the burst size is admitted once the bucket is full. Later refill repays
+    /// the excess (rule t in the crate documentation).
     pub admits_above_burst: bool,
 }
 
@@ -56,14 +58,16 @@ impl PoolTerms {
         Amounts::new(rates, u64::from(self.limits.concurrent.is_some()))
     }
 
-    /// Returns the level that each bucket must reach before the request can be admitted.
+    /// Returns how many units each rate limit's bucket must contain before a request of size `spend` can be admitted:
+    /// the request's cost, capped at the burst size.
     pub(crate) fn required_levels(&self, spend: Spend) -> ByRate<u64> {
         let units = spend.rates(1);
         let limits = self.limits.rates();
         std::array::from_fn(|kind| limits[kind].map_or(units[kind], |limit| units[kind].min(limit.burst)))
     }
 
-    /// Returns a limit that the request can never fit in, together with the maximum that the limit admits.
+    /// Checks whether a request of size `spend` is too large for the pool to ever admit. If so, returns the limit that
+    /// it exceeds and the maximum amount that this limit allows.
     pub(crate) fn exceeded_limit(&self, spend: Spend) -> Option<(Dimension, u64)> {
         let limits = self.limits.rates();
         let costs = self.cost(spend).rates();

@@ -76,7 +76,8 @@ impl Spend {
     }
 }
 
-/// In human-readable formats, omits the fields from later format versions if they are zero.
+/// Serializes all fields, except that human-readable formats omit `extra_tokens` and `output_tokens` when they are
+/// zero.
 impl Serialize for Spend {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_stored = !serializer.is_human_readable();

@@ -5,7 +5,8 @@ use super::{BucketLimit, NodeId, PoolLimits, QuotaKind, QuotaLimit, Scope, Tenan
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A schedule, which overrides values at certain times.
+/// A named schedule that overrides limits, priorities or routing weights during certain times, such as nights or
+/// weekends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRule {
     /// The schedule's name.
@@ -16,7 +17,7 @@ pub struct TimeRule {
     pub sets: Vec<(TimedSubject, TimedValue)>,
 }
 
-/// The subject whose values a schedule sets.
+/// The pool, tenant or tier whose settings a schedule overrides.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimedSubject {
@@ -24,7 +25,7 @@ pub enum TimedSubject {
     Pool(Arc<str>),
     /// A key, a user or a team.
     Tenant(Scope),
-    /// The keys in a tier that do not have their own priority.
+    /// The API keys in the named tier, except for keys that have their own priority set.
     Tier(Arc<str>),
 }
 
@@ -38,7 +39,8 @@ pub enum TimedValue {
     Tokens(Option<BucketLimit>),
     /// The concurrency limit.
     Concurrent(Option<u64>),
-    /// The limit of a quota. The tenant's own quota determines whether it rejects requests or only warns.
+    /// The limit of the quota of the given type, or `None` for unlimited. Whether the quota rejects requests or only
+    /// warns is still taken from the tenant's regular quota.
     Quota(QuotaKind, Option<u64>),
     /// The routing weight of a target.
     Weight(u32),
@@ -72,7 +74,8 @@ pub enum TimedKind {
     OutputTokens,
 }
 
-/// A change to the schedules or to their effect.
+/// An update to the ledger's schedules (time-based limit overrides), such as adding a schedule, reporting which ones
+/// are active, or overriding one manually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "few, and of short lives")]
@@ -81,9 +84,10 @@ pub enum TimeRuleChange {
     Set {
         /// The schedule to store.
         rule: TimeRule,
-        /// The version of the schedules that this change is based on. The change has no effect on any other version.
+        /// The version of the schedule list that the caller read. If the list has changed since then, this change is
+        /// ignored.
         over: u64,
-        /// The key store's limits for the tenants that the schedule refers to.
+        /// The regular limits, as recorded in the key store, of the tenants whose limits the schedule overrides.
         limits: Vec<TenantLimits>,
     },
     /// Removes a schedule.
@@ -98,7 +102,8 @@ pub enum TimeRuleChange {
         /// The names of the active schedules.
         rules: Vec<Arc<str>>,
     },
-    /// Records that values were set manually, so that schedules do not override them.
+    /// Records that an operator set some of a subject's values manually, so that they take precedence over the values
+    /// from schedules.
     Hold {
         /// The subject whose values were set.
         of: TimedSubject,

@@ -14,15 +14,16 @@ const QUARTERS_PER_DAY: u64 = 96;
 /// The number of days from the preceding Monday to 1970-01-01, which was a Thursday.
 const FIRST_WEEKDAY: u64 = 3;
 
-/// The quota windows at one point in time. A value of 0 means that the window is not known yet.
+/// The day, month and quarter hour at one point in time, which identify the windows that quota usage is counted in. A
+/// field is 0 if it is not known yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Windows {
     /// Days since 1970-01-01.
     pub day: u64,
     /// Months since January 1970.
     pub month: u64,
-    /// Quarter hours since the start of 1970 in UTC. Nonzero only from cluster level 5, and only if something depends
-    /// on it.
+    /// The number of quarter hours since 1970-01-01 00:00 UTC. It is 0 unless the cluster is at feature level 5 or
+    /// later and a feature such as an hourly quota or a custom time zone needs it.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub quarter: u64,
 }
@@ -37,7 +38,8 @@ pub struct LocalClock {
 }
 
 impl Windows {
-    /// Returns the number of the window that a quota of this type counts toward.
+    /// Returns the number of the current window for a quota of type `kind`: the hour, day, week or month counted from
+    /// 1970, or 1 for a lifetime quota.
     pub fn get(&self, kind: QuotaKind) -> u64 {
         match kind.window() {
             QuotaWindow::Hour => self.quarter / QUARTERS_PER_HOUR,
@@ -96,7 +98,7 @@ impl TenantLimits {
     }
 }
 
-/// Returns the first day of a window that is at least one day long.
+/// Returns the first day, in days since 1970-01-01, of the day, week or month with the number `window`.
 fn first_day(period: QuotaWindow, window: u64) -> u64 {
     match period {
         QuotaWindow::Week => (window * 7).saturating_sub(FIRST_WEEKDAY),

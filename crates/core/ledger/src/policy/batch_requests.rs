@@ -12,18 +12,20 @@ use crate::rules::Rules;
 use crate::state::Pool;
 use crate::time::Stamp;
 
-/// Returns the tenants whose limits a request counts toward while it is queued. A batch request counts toward none, so
-/// it never causes the rejection of a request that would be served first.
+/// Returns the tenants whose limits a queued request counts against as pending demand. The list is empty for a batch
+/// request, so that a waiting batch request never causes a higher-priority request to be rejected.
 pub(super) fn demand_tenants(request: &Request) -> &[TenantLimits] {
     if request.is_batch() { &[] } else { &request.tenants }
 }
 
-/// Returns the units of each rate limit that nodes hold in their slices.
+/// Returns, for each rate limit of `pool`, the total units that have been granted to nodes in advance and not yet spent
+/// or returned.
 pub(super) fn leased_units(pool: &Pool) -> ByRate<u64> {
     std::array::from_fn(|kind| pool.leases.values().map(|lease| lease.rates()[kind].outstanding()).sum())
 }
 
-/// Returns the level that each bucket must reach before a batch request can be admitted.
+/// Returns how many units each rate limit's bucket must contain before a batch request can be admitted: its cost plus
+/// half of the burst size, which is kept for other requests. `in_slices` is the capacity that nodes hold in advance.
 ///
 /// Slices count toward the half that must remain, but a quarter of the burst always stays in the bucket for nodes
 /// without a slice. A request that needs more than half of the burst waits for a full bucket.
@@ -38,8 +40,9 @@ pub(super) fn required_levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate
     })
 }
 
-/// Returns whether nodes can keep their slices while this request waits. This holds for a batch request that has a free
-/// permit and fits in each bucket alongside the slices.
+/// Returns whether nodes can keep the pool capacity that they hold in advance (their slices) while `request` is queued.
+/// That is the case only for a batch request that needs no replica, can get a concurrency permit, and costs at most a
+/// quarter of each burst.
 pub(super) fn can_keep_slices(pool: &Pool, request: &Request) -> bool {
     let cost = pool.cost(request.spend);
     let mut rates = pool.buckets().into_iter().zip(cost.rates());
@@ -49,7 +52,8 @@ pub(super) fn can_keep_slices(pool: &Pool, request: &Request) -> bool {
         && rates.all(|(bucket, units)| bucket.is_none_or(|bucket| units <= bucket.limit.burst / 4))
 }
 
-/// Returns the time at which a pool will have refilled enough for a request of any priority, if nothing else changes.
+/// Returns the time at which the pool's buckets will have refilled enough to admit `request`, including the headroom
+/// that a batch request must leave. Returns `None` if refill alone will never be enough.
 pub(super) fn refill_time(pool: &Pool, request: &Request, rules: Rules) -> Option<Stamp> {
     let filled = pool.refill_time(request.spend, rules)?;
     if !request.is_batch() {

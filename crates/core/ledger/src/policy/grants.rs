@@ -9,8 +9,8 @@ use crate::time::Stamp;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// A forecast of the capacity that each pool will have once a round's reports are applied. The forecast is only
-/// advisory, because the ledger checks every grant again.
+/// The leader's prediction of each pool's available capacity after the node reports that it is processing have been
+/// applied. It is only used to plan grants, because the ledger checks every grant again.
 pub(super) struct Forecast<'a> {
     state: &'a State,
     stamp: Stamp,
@@ -21,7 +21,8 @@ struct PoolForecast {
     level: Amounts,
     outstanding: Amounts,
     burst: Amounts,
-    /// The units that nodes held in slices before the round.
+    /// The units of each rate limit that nodes held in advance (in their slices) when the leader started planning this
+    /// log entry.
     in_slices: ByRate<u64>,
     terms: PoolTerms,
     usable: bool,
@@ -36,9 +37,10 @@ struct PoolForecast {
 enum BackoffState {
     /// There is no backoff, so any request can be sent.
     Inactive,
-    /// The backoff has ended, and a single request can be sent before all others.
+    /// The provider's backoff period has ended. One request may be sent as a probe, and all others wait for its result.
     ProbeOnly,
-    /// No request can be sent.
+    /// The provider's backoff period is still running, or the probe request after it has been granted, so no request
+    /// can be sent.
     Active,
 }
 
@@ -98,7 +100,7 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Adds the capacity that a node's report will return to the forecast.
+    /// Adds the unused capacity that a node returns in its message `contact` to the forecast of available capacity.
     pub(super) fn add_returned(&mut self, contact: &NodeMessage) {
         let state = self.state;
         // An expired lease cannot return anything (rule d).
@@ -142,7 +144,8 @@ impl<'a> Forecast<'a> {
         })
     }
 
-    /// Subtracts a request from the forecast if it fits, and returns whether it did.
+    /// Deducts a request of size `spend` from the forecast capacity of pool `id`, if the pool can admit it. Returns
+    /// whether it was deducted.
     pub(super) fn take(&mut self, id: PoolId, spend: Spend) -> bool {
         let rules = self.state.active_rules();
         let Some(pool) = self.pool(id) else { return false };
@@ -157,7 +160,8 @@ impl<'a> Forecast<'a> {
         fits
     }
 
-    /// Subtracts as much of a requested slice as can be granted from the forecast, and returns that amount.
+    /// Determines how much of the capacity that a node requested in advance (a slice) can be granted, deducts that
+    /// amount from the forecast, and returns it.
     ///
     /// All slices together stay within half of the burst size and three quarters of the permits. The rest remains
     /// available for requests that no slice covers.
@@ -176,7 +180,8 @@ impl<'a> Forecast<'a> {
 }
 
 impl Policy {
-    /// Returns whether a queued request needs the capacity that nodes would hold in their slices of the pool.
+    /// Returns whether pool `id` has a queued request that needs all available capacity, so that nodes must not hold
+    /// any of it in advance. A small batch request at the head of the queue does not count.
     pub(super) fn has_waiters(&self, state: &State, id: PoolId) -> bool {
         let head = self.queues.get(id).and_then(|queue| queue.head(&self.config));
         head.is_some_and(|head| {
@@ -184,7 +189,8 @@ impl Policy {
         })
     }
 
-    /// Proposes the requested slices of uncontended pools.
+    /// Adds an `Op::Grant` to `plan` for each node's request for pool capacity in advance, as far as `forecast` allows.
+    /// Pools with queued requests that need the capacity are skipped.
     pub(super) fn grant(
         &self,
         plan: &mut Plan,

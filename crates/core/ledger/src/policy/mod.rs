@@ -31,19 +31,23 @@ use queues::Queues;
 use recall::Recalls;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of reservations in one log entry, including slices. This bounds the size of an entry.
+/// The maximum number of reservations that the leader proposes in one log entry, including the ones that reserve
+/// callers' capacity in advance. This bounds the size of an entry.
 const RESERVES_MAX: usize = 200;
 
-/// The leader's longest sleep while requests are queued, so that they age in time. Local to the leader.
+/// The longest time in microseconds that the leader waits between planning rounds while requests are queued, so that
+/// their priorities are raised by aging on time. It is a local timer, so network latency does not affect it.
 const AGING_INTERVAL_US: u64 = 50_000;
 
-/// The time without a message after which a node gets no more grants.
+/// The time in microseconds without a message from a node after which the leader stops granting the node's queued
+/// requests.
 ///
 /// A node with waiting requests sends a message at least every two [`RENEW_US`], with or without a reply. Network
 /// distance delays these messages equally, and does not widen the gaps between them.
 const NODE_TIMEOUT_US: u64 = 5 * RENEW_US / 2;
 
-/// The interval at which empty rows are dropped from the ledger.
+/// The interval in microseconds at which the leader proposes `Op::Checkpoint`, which removes idle and expired records
+/// from the ledger.
 const CHECKPOINT_US: u64 = 60_000_000;
 
 /// The way that capacity is divided among requests with different priorities.
@@ -51,7 +55,8 @@ const CHECKPOINT_US: u64 = 60_000_000;
 pub enum Discipline {
     /// Higher priorities are always served first.
     Strict,
-    /// Each priority gets a share with the weight `levels - priority`.
+    /// Capacity is shared among the priorities in proportion to their weights. A priority's weight is the number of
+    /// priority levels minus its number, so priority 0 gets the most.
     WeightedFair,
     /// Priority 0 is always served first, and the other priorities get weighted shares.
     Hybrid,
@@ -107,14 +112,16 @@ pub struct Policy {
 struct Peer {
     lease_id: LeaseId,
     last_contact: BootTime,
-    /// The number of the node's newest message. Anything that a late, older message requests was either repeated in
-    /// this message or already decided.
+    /// The number of the newest message received from the node. Requests in older messages that arrive late are
+    /// ignored, because they were either repeated in a newer message or already decided.
     last_message_number: u64,
     /// The quota windows according to the node's wall clock.
     windows: Windows,
-    /// The pools that were contended according to the last reply to the node.
+    /// The pools that the leader last reported to this node as contended, meaning that the node must not admit their
+    /// requests locally.
     contended: BTreeSet<PoolId>,
-    /// The number of the newest recall that the node has processed.
+    /// The number of the newest `SliceRecall` (an instruction to return unused capacity) that the node has reported as
+    /// processed.
     last_recall: u64,
     /// The node's recently rejected requests, which it can resend until it receives the rejection.
     ///
@@ -137,7 +144,8 @@ impl Peer {
         }
     }
 
-    /// Drops the rejections that no message in flight can still refer to. The first entries are the oldest.
+    /// Forgets the node's rejected requests that are older than a lease period, because no message in flight can still
+    /// resend them. The map is in roughly chronological order, so entries are removed from the front.
     fn prune_rejections(&mut self, now: BootTime) {
         while self.rejections.first_key_value().is_some_and(|(_, (rejected_at, _))| now.0 > rejected_at.0 + LEASE_US) {
             self.rejections.pop_first();
@@ -145,25 +153,30 @@ impl Peer {
     }
 }
 
-/// The plan for one round: the operations to propose, and the context for interpreting their outcomes.
+/// The operations that the leader proposes for one log entry, with the context that it needs to turn their outcomes
+/// into replies.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The operations to propose. More operations can be appended, and their outcomes then come last.
+    /// The operations to propose as one log entry. The caller can append its own operations, whose outcomes then follow
+    /// the outcomes of the planned ones.
     pub ops: Vec<Op>,
     contacts: Vec<ReceivedMessage>,
     reservations: Vec<(usize, LeaseId, Waiter)>,
-    /// The requests that entered or re-entered a queue in this round.
+    /// The requests that entered or re-entered a queue while this plan was made, as `(pool, node, sequence number)`.
     new_requests: Vec<(PoolId, NodeId, u64)>,
-    /// The rejections to repeat for requests that were resent.
+    /// The earlier rejections to send again because their requests were resent, as `(node, sequence number,
+    /// rejection)`.
     repeated_rejections: Vec<(NodeId, u64, LeaderDecision)>,
     /// The pools to include in the reply to each node.
     reply_pools: BTreeSet<(NodeId, PoolId)>,
-    /// The caller slices that nodes requested. `lends` lists the slices that are proposed.
+    /// The nodes' requests to reserve capacity from callers' limits in advance, each with the requesting node's lease.
+    /// The ones that are proposed are recorded in `lends`.
     slice_requests: Vec<(LeaseId, CallerSliceRequest)>,
     lends: Vec<(usize, LeaseId, u64)>,
-    /// The requests on replicas whose completion is reported in this round.
+    /// The requests that were running on a replica and that nodes report as completed in the messages of this plan.
     ended_placements: BTreeSet<RequestKey>,
-    /// Requests whose permit check of a scope completed in this round.
+    /// The requests, as `(node, sequence number, scope)`, for which the other nodes have just confirmed that their use
+    /// of the scope's concurrency permits is fully reported. A concurrency rejection of these requests is now final.
     permit_checked: BTreeSet<(NodeId, u64, Scope)>,
     planned_at: BootTime,
 }
@@ -200,8 +213,8 @@ impl Policy {
         *self = Self { term, last_checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
     }
 
-    /// Plans one round from the pending messages. The plan contains the operations for one log entry, in the order in
-    /// which they are applied.
+    /// Processes the nodes' messages (`contacts`) and the queued requests, and returns the operations to propose as the
+    /// next log entry, in the order in which they are applied.
     pub fn plan(&mut self, now: BootTime, stamp: Stamp, state: &State, contacts: Vec<NodeMessage>) -> Plan {
         let mut plan = Plan { planned_at: now, ..Plan::default() };
         let mut forecast = grants::Forecast::new(state, stamp);
@@ -261,7 +274,8 @@ impl Policy {
         }
     }
 
-    /// Returns the time at which the next round is due if no message arrives.
+    /// Returns the time at which the leader should next call [`Self::plan`] if no message arrives, or `None` if nothing
+    /// is pending.
     ///
     /// A round is due when refill covers the head of a queue, when a lost permit is released, or when renewals have
     /// waited long enough.
@@ -297,7 +311,8 @@ impl Policy {
         due
     }
 
-    /// Returns the number of queued requests for each pool and priority class.
+    /// Returns each pool that has queued requests, with the number of requests at each priority level, highest priority
+    /// first. Batch requests are not counted.
     pub fn queue_depths(&self) -> impl Iterator<Item = (PoolId, Vec<u64>)> + '_ {
         self.queues.iter().map(|(pool, queue)| {
             let [_, requests, ..] = queue.queued_units();
@@ -305,8 +320,8 @@ impl Policy {
         })
     }
 
-    /// Returns the longest time, in microseconds, that a request had waited at the leader when a lower-priority request
-    /// for the same pool was granted.
+    /// Returns the worst priority inversion observed so far, in microseconds: the longest time that a request had been
+    /// waiting at the leader when a lower-priority request for the same pool was granted.
     ///
     /// Priorities include aging. Under strict priorities, such an inversion happens only if the ledger had less
     /// capacity than forecast. With weighted shares, the value shows how long higher priorities had to wait for lower
@@ -315,7 +330,8 @@ impl Policy {
         self.inversion_us_max
     }
 
-    /// Returns the messages to process in this round.
+    /// Adds `contacts` to the pending node messages, and returns all pending messages if they are due to be processed
+    /// now. Otherwise returns an empty list.
     ///
     /// Renewals are held until every node has sent a message, but for at most one renewal interval, so that they share
     /// a log entry. An urgent message flushes the held renewals.

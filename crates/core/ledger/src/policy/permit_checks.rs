@@ -17,35 +17,41 @@ use crate::state::State;
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum time that a check waits for an unresponsive node. It takes at most 2.5 round trips, so this covers 400
-/// ms.
+/// The maximum time in microseconds that the leader waits for nodes to confirm their running requests before it decides
+/// on a concurrency rejection anyway. The confirmation takes at most 2.5 round trips, so this allows for a round-trip
+/// time of 400 ms.
 const CHECK_TIMEOUT_US: u64 = 1_000_000;
 
-/// Requests that are parked until other nodes have reported.
+/// The requests that hit a concurrency limit and whose rejection is postponed until the nodes that hold the limit's
+/// permits have reported all of their completed requests.
 #[derive(Debug, Default)]
 pub(super) struct PermitChecks {
     parked: BTreeMap<(NodeId, u64), (Scope, Waiter)>,
     /// The number of parked requests, by the scope whose limit they reached.
     counts: BTreeMap<Scope, u64>,
-    /// Parked requests that are not part of a check yet.
+    /// The `(node, sequence number)` of each postponed request for which the leader has not yet asked the other nodes
+    /// to report.
     unchecked: Vec<(NodeId, u64)>,
     checks: Vec<Check>,
 }
 
-/// The requests of one scope that were parked in one round.
+/// One wait for the nodes that hold a scope's concurrency permits to report their completed requests. It is shared by
+/// all requests that hit the scope's limit in the same planning round.
 #[derive(Debug)]
 struct Check {
     scope: Scope,
     requests: Vec<(NodeId, u64)>,
-    /// The recall number that nodes have to echo.
+    /// The recall number that the leader sends to the nodes for this check. A node that repeats it in its next message
+    /// has thereby reported all requests that completed earlier.
     recall_number: u64,
     started: BootTime,
-    /// The nodes that have not echoed it yet.
+    /// The nodes that have not yet confirmed this check by sending back `recall_number`.
     pending: BTreeSet<NodeId>,
 }
 
 impl PermitChecks {
-    /// Parks a request that reached the concurrency limit of `scope`.
+    /// Sets aside a request that hit the concurrency limit of `scope`, to be decided again once the other nodes have
+    /// reported their completed requests.
     pub(super) fn park(&mut self, scope: Scope, waiter: Waiter) {
         let key = (waiter.node, waiter.seq);
         self.remove(key.0, key.1);
@@ -72,13 +78,15 @@ impl PermitChecks {
         seqs.into_iter().filter_map(|seq| self.remove(node, seq)).collect()
     }
 
-    /// Returns the recall number that each node has yet to echo.
+    /// Returns the nodes that have not yet confirmed a permit check, each with the newest recall number that it must
+    /// send back to confirm.
     pub(super) fn pending(&self) -> BTreeMap<NodeId, u64> {
         // Numbers increase with each check, so a node's last check wins.
         self.checks.iter().flat_map(|check| check.pending.iter().map(|&node| (node, check.recall_number))).collect()
     }
 
-    /// Returns when the next check completes without any message.
+    /// Returns the earliest time at which a permit check ends even if no more messages arrive: `now` if all nodes have
+    /// confirmed it, and otherwise its timeout. Returns `None` if no check is running.
     pub(super) fn next_deadline(&self, now: BootTime) -> Option<BootTime> {
         let due =
             |check: &Check| if check.pending.is_empty() { now } else { BootTime(check.started.0 + CHECK_TIMEOUT_US) };
@@ -87,16 +95,18 @@ impl PermitChecks {
 }
 
 impl Policy {
-    /// Returns the scope of a limit whose free permits a new request must not take, because parked requests need them.
-    /// Otherwise a client could hold two permits, one for a request whose end is still unreported, and a parked request
-    /// would be rejected for it.
+    /// Returns the scope of a concurrency limit for which the new `request` must wait, because requests that are
+    /// already waiting for a permit check need all of its free permits. If the new request took one, a client could
+    /// hold two permits, one of them for a completed request that is not reported yet, and a waiting request would be
+    /// wrongly rejected.
     pub(super) fn scope_under_permit_check(&self, state: &State, request: &Request) -> Option<Scope> {
         let in_check = |limits: &&TenantLimits| self.permit_checks.counts.contains_key(&limits.scope);
         let mut limits = request.tenants.iter().filter(in_check);
         limits.find(|limits| !self.has_permits_for_all(state, limits)).map(|limits| limits.scope)
     }
 
-    /// Returns whether a limit has a free permit for each of its waiting requests.
+    /// Returns whether the tenant's concurrency limit has enough free permits for all of the tenant's requests that are
+    /// waiting at the leader.
     fn has_permits_for_all(&self, state: &State, limits: &TenantLimits) -> bool {
         let permits = self.queued_demand.get(&limits.scope).map_or(0, |queued| queued.permits);
         let wanted = CallerAmounts { permits, ..CallerAmounts::default() };
@@ -104,8 +114,9 @@ impl Policy {
         !matches!(rejection, Some((Dimension::Concurrent, _)))
     }
 
-    /// Starts the checks for the requests that were parked in this round. `rejected` lists the round's concurrency
-    /// rejections. Returns the rejections that need no check.
+    /// Postpones the concurrency rejections in `rejected`, and starts asking the nodes that hold the permits to report
+    /// their completed requests. Returns the rejections that are final already, because no other node holds any of the
+    /// permits.
     pub(super) fn start_permit_checks(
         &mut self,
         now: BootTime,
@@ -138,8 +149,8 @@ impl Policy {
         local
     }
 
-    /// Completes a check early if its limit has enough free permits again, which is the usual case for a sequential
-    /// client.
+    /// Stops waiting for the nodes' confirmations in each permit check whose concurrency limit has enough free permits
+    /// again. This is the usual case for a client that sends one request at a time.
     pub(super) fn shorten_permit_checks(&mut self, state: &State) {
         let mut checks = std::mem::take(&mut self.permit_checks.checks);
         for check in &mut checks {
@@ -155,8 +166,8 @@ impl Policy {
         self.permit_checks.checks = checks;
     }
 
-    /// Returns the requests of completed checks to their queues. A concurrency limit's decision on them in this round
-    /// is final.
+    /// Ends the permit checks that all nodes have confirmed or that have timed out, and puts their requests back into
+    /// the queues. If the concurrency limit rejects such a request again in this round, the rejection is final.
     pub(super) fn finish_permit_checks(&mut self, now: BootTime, plan: &mut Plan) {
         for check in &mut self.permit_checks.checks {
             let is_late = now.0 >= check.started.0 + CHECK_TIMEOUT_US;

@@ -12,15 +12,16 @@ use crate::state::{ReplicaCapacity, ReplicaRow, ReplicaSet, RequestKey, State};
 use crate::time::BootTime;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The cost of each running request when replicas are compared, expressed in prompt tokens to process.
+/// The load penalty for each request that is running on a replica, expressed as an equivalent number of prompt tokens.
+/// It is added to the uncached prompt tokens when choosing the cheapest replica.
 const RUNNING_TOKENS: u64 = 64;
 
-/// The maximum number of requests per round that let others pass while they wait for the replica that has their prompt
-/// cached.
+/// The maximum number of queued requests that can be skipped in one planning round because they prefer to wait for a
+/// busy replica that has their prompt cached.
 const SKIPPED_MAX: usize = 128;
 
-/// A forecast of one model's replicas after the current round. The forecast is only advisory, because the ledger checks
-/// every placement again.
+/// Chooses replicas for one model's queued requests, using a prediction of each replica's free capacity. The prediction
+/// is only advisory, because the ledger checks every placement again.
 pub(super) struct Placer<'a> {
     set: &'a ReplicaSet,
     replicas: BTreeMap<ReplicaId, Candidate<'a>>,
@@ -78,8 +79,8 @@ impl<'a> Placer<'a> {
         Some(placer)
     }
 
-    /// Removes up to `max_requests` requests from the queue to run in this round, and returns each request with its
-    /// replica.
+    /// Removes up to `max_requests` requests that can start now from the queue, and returns each with the replica that
+    /// was chosen for it.
     pub(super) fn serve(
         mut self,
         queue: &mut Queue,
@@ -119,8 +120,8 @@ impl<'a> Placer<'a> {
         served
     }
 
-    /// Returns the next request of the team that is furthest below its guarantee, if any such team has a queued
-    /// request.
+    /// Returns the first queued request of the team that uses the smallest fraction of its guaranteed share of the
+    /// replicas. Returns `None` if no team that is below its guarantee has a queued request.
     fn next_guaranteed<'q>(&self, queue: &'q Queue) -> Option<&'q Waiter> {
         if self.teams.is_empty() {
             return None;
@@ -162,7 +163,8 @@ impl<'a> Placer<'a> {
         if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Place(id) }
     }
 
-    /// Estimates the time until enough requests complete on a full replica.
+    /// Estimates the time in microseconds until a full replica has room for a request that needs `need`. Returns
+    /// `u64::MAX` if the average request duration is not known yet.
     fn wait_us(&self, capacity: ReplicaCapacity, need: &ReplicaNeed) -> u64 {
         let running = capacity.running.max(1);
         let missing_tokens =

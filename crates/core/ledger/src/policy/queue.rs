@@ -14,10 +14,12 @@ use crate::time::BootTime;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The factor by which weights are scaled, so that integer division stays precise enough for small requests.
+/// The factor by which request weights are multiplied in fair queuing, so that dividing them by a priority's share
+/// stays precise in integer arithmetic, even for small requests.
 const WEIGHT_SCALE: u64 = 1_000;
 
-/// The interval at which waiting requests are checked for aging. Local to the leader.
+/// The minimum interval in microseconds between scans that raise the priority of long-waiting requests (aging). It is a
+/// local timer on the leader, so network latency does not affect it.
 const AGING_INTERVAL_US: u64 = 50_000;
 
 /// The highest priority class that a request can reach by aging.
@@ -59,9 +61,11 @@ pub(super) struct Queue {
     classes: Vec<PriorityClass>,
     /// The requests by node and sequence number. They are boxed so that tree updates move little data.
     waiters: BTreeMap<(NodeId, u64), Box<Waiter>>,
-    /// The requests that need a replica, ordered by team and then by queue order.
+    /// An index of the requests that need a replica, as `(team, priority class, queue position)`. It is used to find a
+    /// team's most urgent request.
     by_team: BTreeSet<(Scope, usize, QueuePosition)>,
-    /// The virtual time for fair queuing among priorities.
+    /// The virtual clock of start-time fair queuing among the priority classes. It is the start tag of the class that
+    /// was served last, and measures served weight instead of time.
     virtual_now: u64,
     /// The time at which the requests were last checked for aging.
     last_aged_at: BootTime,
@@ -70,19 +74,24 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct PriorityClass {
     tenants: BTreeMap<Option<Scope>, TenantQueue>,
-    /// The tenants with waiting requests in service order: by start tag, and then by arrival time.
+    /// The `(start tag, queue position)` of each tenant's first waiting request. The first entry is served next: the
+    /// lowest fair queuing tag wins, and ties go to the earliest arrival.
     order: BTreeSet<(u64, QueuePosition)>,
-    /// The idle tenants by start tag. Each is kept until virtual time reaches its tag, so that it cannot return with a
-    /// fresh tag.
+    /// The tenants that have no waiting requests but were recently served ahead of others, ordered by their fair
+    /// queuing start tag. Each is remembered until `virtual_now` reaches its tag, so that it cannot regain its turn by
+    /// leaving and returning.
     idle_tenants: BTreeSet<(u64, Option<Scope>)>,
     length: usize,
-    /// A bit set of the original priorities of all requests that have been in this class since it was last empty.
+    /// A bit set of the priorities, before aging, of all requests that have entered this class since it was last empty.
+    /// Bit `n` stands for priority `n`.
     original_priorities: u64,
     /// The units of each rate limit that the waiting requests need in total.
     queued_units: ByRate<u64>,
-    /// The virtual time for fair queuing among this class's tenants.
+    /// The virtual clock of start-time fair queuing among this class's tenants. It is the start tag of the request that
+    /// was served last, and measures served weight instead of time.
     virtual_now: u64,
-    /// The start tag of this class's next request, for fair queuing among priorities.
+    /// This class's position in the fair queuing order among priority classes. The class with the lowest tag is served
+    /// next, and serving a request advances the tag by the request's weight divided by the class's share.
     next_start_tag: u64,
 }
 
@@ -90,8 +99,9 @@ struct PriorityClass {
 struct TenantQueue {
     /// The tenant's requests, with their original priorities.
     waiters: BTreeMap<QueuePosition, u8>,
-    /// The start tag of the tenant's next request. It is never before the class's `virtual_now` while the tenant has
-    /// waiting requests.
+    /// The tenant's position in the fair queuing order. The tenant with the lowest tag is served next, and serving a
+    /// request advances the tag by its weight. While the tenant has waiting requests, the tag is never below the
+    /// class's `virtual_now`.
     start_tag: u64,
 }
 
@@ -129,7 +139,8 @@ impl Queue {
         self.take(node, seq, None)
     }
 
-    /// Removes a request, and charges the weight `served` to its tenant.
+    /// Removes a request from the queue. If it is being served, `served` is its weight, which is charged to its tenant
+    /// for fair queuing.
     fn take(&mut self, node: NodeId, seq: u64, served: Option<u64>) -> Option<Waiter> {
         let waiter = *self.waiters.remove(&(node, seq))?;
         self.classes[waiter.class].take(&waiter, served);
@@ -192,8 +203,8 @@ impl Queue {
             .any(|queue| queue.waiters.values().next().is_some_and(|&original_priority| original_priority < priority))
     }
 
-    /// Returns the earliest time at which the leader received a waiting request in a higher class than `class`. Only
-    /// each tenant's first request is considered.
+    /// Returns when the leader received the longest-waiting request whose priority class is higher than `class`, or
+    /// `None` if there is no such request. Only the first request of each tenant is considered.
     pub(super) fn more_urgent_since(&self, class: usize) -> Option<BootTime> {
         let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
         let tenants = waiting.flat_map(|class| class.tenants.values());
@@ -201,7 +212,8 @@ impl Queue {
         firsts.map(|waiter| waiter.received_at).min()
     }
 
-    /// Returns the queued units for each rate limit and priority class.
+    /// Returns the total tokens or requests that the queued requests need, for each rate limit and then for each
+    /// priority class. Batch requests are excluded.
     pub(super) fn queued_units(&self) -> ByRate<Vec<u64>> {
         std::array::from_fn(|kind| self.levels().iter().map(|class| class.queued_units[kind]).collect())
     }
@@ -211,7 +223,8 @@ impl Queue {
         &self.classes[..self.classes.len() - 1]
     }
 
-    /// Ages the waiting requests by one priority level per aging interval. No request ages into priority 0.
+    /// Raises the priority of waiting requests by one level for every `config.aging_us` that they have waited. No
+    /// request is raised to priority 0.
     pub(super) fn age(&mut self, now: BootTime, config: &Config) {
         if config.aging_us == 0 || now.0 < self.last_aged_at.0 + AGING_INTERVAL_US {
             return;
@@ -337,8 +350,8 @@ impl PriorityClass {
         self.order.insert((queue.start_tag, position));
     }
 
-    /// Removes a request. If it was `served`, its weight advances the tenant's start tag, so that tenants that have
-    /// received less service go first.
+    /// Removes a request from this class. If it is being served, `served` is its weight, which moves its tenant back in
+    /// the fair queuing order so that tenants that have received less service go first.
     fn take(&mut self, waiter: &Waiter, served: Option<u64>) {
         let tenant = waiter.request.tenant;
         let position = waiter.position();
@@ -363,7 +376,8 @@ impl PriorityClass {
         self.prune_idle();
     }
 
-    /// Drops the idle tenant queues that are equivalent to a newly created queue.
+    /// Forgets the tenants without waiting requests whose start tag `virtual_now` has reached. Their past service no
+    /// longer affects the queue order.
     fn prune_idle(&mut self) {
         while let Some(&(_, tenant)) = self.idle_tenants.first().filter(|(start, _)| *start <= self.virtual_now) {
             self.idle_tenants.pop_first();

@@ -12,10 +12,12 @@ use crate::state::State;
 use crate::time::{LEASE_US, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The minimum number of requests that a slice must cover to be worth a message.
+/// The minimum number of requests that capacity reserved in advance for a caller (a slice) must cover. The leader does
+/// not grant smaller slices, because they would not save enough messages.
 const REQUESTS_MIN: u64 = 4;
 
-/// The limits that are being recalled from nodes, and the requests that are waiting for those recalls.
+/// The recalls in progress, in which the leader asks nodes to return the unused capacity that they reserved from a
+/// tenant's limits, and the requests whose rejection is postponed until a recall completes.
 #[derive(Debug, Default)]
 pub(super) struct Recalls {
     by_scope: BTreeMap<Scope, OpenRecall>,
@@ -27,8 +29,8 @@ pub(super) struct Recalls {
 struct OpenRecall {
     number: u64,
     since: Stamp,
-    /// The nodes that have not processed the recall. Once this set is empty, rejections are final until the next slice
-    /// is granted.
+    /// The nodes that may still hold unused capacity of this scope, because they have not confirmed the recall. Once
+    /// the set is empty, rejections by the scope's limits are final until a node is granted capacity in advance again.
     holders: BTreeSet<NodeId>,
 }
 
@@ -38,15 +40,15 @@ impl Recalls {
         Self { last_number: term << 32, ..Self::default() }
     }
 
-    /// Returns a number that is larger than all earlier numbers. A node that echoes it has processed every recall that
-    /// was open before.
+    /// Returns a new recall number that is larger than all earlier ones. When a node sends this number back, it
+    /// confirms that it has processed every earlier recall too.
     pub(super) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
-    /// Returns whether a rejection by this scope's limits is final. If nodes might hold slices of the limits, starts a
-    /// recall first.
+    /// Returns whether a rejection by the limits of `scope` is final, which it is once no node can still hold unused
+    /// capacity of those limits. If nodes might, starts a recall of that capacity and returns `false`.
     pub(super) fn is_rejection_final(&mut self, state: &State, scope: Scope) -> bool {
         if scope.kind == ScopeKind::Session {
             return true;
@@ -58,7 +60,8 @@ impl Recalls {
         recall.holders.is_empty()
     }
 
-    /// Returns the recall to include in replies, and the nodes that have not processed it yet.
+    /// Returns the `SliceRecall` to include in replies, which lists every scope whose unused capacity is being
+    /// recalled, and the nodes that have not confirmed their recalls yet.
     pub(super) fn pending(&self) -> (SliceRecall, BTreeSet<NodeId>) {
         let open = self.by_scope.iter().filter(|(_, recall)| !recall.holders.is_empty());
         let number = open.clone().map(|(_, recall)| recall.number).max().unwrap_or(0);
@@ -66,7 +69,8 @@ impl Recalls {
         (SliceRecall { number, scopes: open.map(|(&scope, _)| scope).collect() }, holders)
     }
 
-    /// Parks a request until the recall of the scope's limits is complete.
+    /// Sets aside a request that the limits of `scope` would reject, to be decided again once the nodes have returned
+    /// their unused capacity of those limits.
     pub(super) fn park(&mut self, scope: Scope, waiter: Waiter) {
         self.parked.insert((waiter.node, waiter.seq), (scope, waiter));
     }
@@ -98,7 +102,8 @@ impl Recalls {
 }
 
 impl Policy {
-    /// Returns parked requests to their queues once every node with a slice has returned its unused capacity.
+    /// Completes the recalls for which every node has returned its unused capacity or timed out, and puts the requests
+    /// that were waiting for them back into their queues.
     pub(super) fn finish_recalls(&mut self, stamp: Stamp, plan: &mut Plan) {
         for recall in self.recalls.by_scope.values_mut() {
             // Stop waiting for an unresponsive node once its lease has expired. The node keeps what it holds.
@@ -115,7 +120,8 @@ impl Policy {
         }
     }
 
-    /// Proposes the requested caller slices for limits that have plenty of capacity left.
+    /// Adds an `Op::Lend` to `plan` for each node's request to reserve a caller's capacity in advance, reduced to what
+    /// the caller's limits can spare. Requests are skipped if too little would be granted or a recall is in progress.
     pub(super) fn lend(&mut self, plan: &mut Plan, stamp: Stamp, state: &State) {
         let mut taken: BTreeMap<Scope, CallerAmounts> = BTreeMap::new();
         for (lease_id, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slice_requests) {

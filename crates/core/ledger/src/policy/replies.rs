@@ -17,19 +17,22 @@ struct PendingReply {
     pools: BTreeSet<PoolId>,
 }
 
-/// The replies of a round, by node.
+/// The replies that the leader is building for one applied log entry, keyed by the receiving node.
 type PendingReplies = BTreeMap<NodeId, PendingReply>;
 
-/// Rejections by concurrency limits in one round, which may need a check first (`permit_checks`).
+/// The requests that a concurrency limit rejected while one log entry was processed. Such a rejection is final only
+/// after the other nodes have reported their completed requests (see `permit_checks`).
 struct ConcurrencyRejections {
-    /// Requests whose check of a scope has just completed.
+    /// The requests, as `(node, sequence number, scope)`, for which the other nodes have just confirmed their use of
+    /// the scope's concurrency permits. Rejecting these requests is final.
     checked: BTreeSet<(NodeId, u64, Scope)>,
     unchecked: Vec<(Scope, Waiter)>,
 }
 
 impl ConcurrencyRejections {
-    /// Returns whether a rejection must wait for a permit check. Sessions need no check, because a request waits on its
-    /// node while its session is at the limit.
+    /// Returns whether a rejection must be postponed until the other nodes have reported their completed requests,
+    /// which applies only to concurrency limits. Session limits are exempt, because a request waits on its own node
+    /// while its session is at the limit.
     fn needs_check(&self, waiter: &Waiter, scope: Scope, dimension: Dimension) -> bool {
         dimension == Dimension::Concurrent
             && scope.kind != ScopeKind::Session
@@ -38,7 +41,8 @@ impl ConcurrencyRejections {
 }
 
 impl Policy {
-    /// Turns the outcomes of a round into replies. `state` is the ledger state after the round.
+    /// Builds the replies to the nodes after the log entry for `plan` has been applied. `applied` has the outcomes of
+    /// its operations, and `state` is the resulting ledger state.
     pub fn finish(&mut self, state: &State, plan: Plan, applied: &ApplyResult) -> Vec<Reply> {
         if applied.is_void {
             self.abandon(plan);
@@ -236,7 +240,8 @@ impl Policy {
         }
     }
 
-    /// Adds a reply for every node when a pool becomes contended or stops being contended.
+    /// Informs each node of the pools that have become contended or stopped being contended since its last reply, by
+    /// adding those pools to its entry in `replies`. Nodes must not admit requests locally for a contended pool.
     fn notify_contention(&mut self, state: &State, replies: &mut PendingReplies) {
         self.queues.remove_empty();
         let contended = self.contended_pools(state);

@@ -7,16 +7,18 @@ use crate::model::Windows;
 use crate::state::State;
 use crate::time::Stamp;
 
-/// The maximum number of windows that one round advances after the cluster has been down for a long time.
+/// The maximum number of days or months by which one log entry advances the quota windows. It bounds the size of the
+/// entry when the cluster catches up after a long downtime.
 const ROLLS_MAX: usize = 400;
 
-/// The time without a message after which a node no longer counts toward the majority. Every connected node sends a
-/// message at least once a day, when the day ends.
+/// The time in microseconds without a message after which a node is no longer counted when deciding whether a majority
+/// has reached a new quota window. Two days is safe, because every connected node sends a message whenever a day ends.
 const NODE_TIMEOUT_US: u64 = 2 * 86_400_000_000;
 
 impl Policy {
-    /// Advances the quota windows one at a time to the windows that a majority of the nodes report. The very first
-    /// windows are set before any node sends a message.
+    /// Adds operations to `plan` that advance the ledger's day, month and quarter hour to the values that a majority of
+    /// the nodes' wall clocks report. Days and months advance one step per operation. The initial values are set
+    /// elsewhere, before any node sends a message.
     pub(super) fn roll(&self, stamp: Stamp, state: &State, plan: &mut Plan) {
         let ledger = state.windows();
         let day = self.majority_window(stamp, state, |windows| windows.day);
@@ -27,7 +29,8 @@ impl Policy {
         plan.ops.extend((quarter > ledger.quarter).then_some(Op::RollQuarter { quarter }));
     }
 
-    /// Returns the latest window that a majority of the clocks have reached, or 0 if there is no majority.
+    /// Returns the latest day, month or quarter hour, as selected by `window`, that the wall clocks of a majority of
+    /// the nodes have reached. Returns 0 if too few nodes have reported.
     fn majority_window(&self, stamp: Stamp, state: &State, window: impl Fn(Windows) -> u64) -> u64 {
         let nodes =
             state.nodes().filter(|(_, row)| stamp.0 < row.renewed_at().0.saturating_add(NODE_TIMEOUT_US)).count();

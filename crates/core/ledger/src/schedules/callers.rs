@@ -11,7 +11,8 @@ use crate::time::LEASE_US;
 
 const COST: u64 = 20;
 
-/// A rate that is low enough for the refill to be small compared with the burst.
+/// The caller's token rate limit in these tests. The rate is low enough that refill during a scenario is small compared
+/// with the burst.
 const RATE: BucketLimit = BucketLimit { rate: Rate { units: 2_000, per_us: SECOND }, burst: BURST };
 
 fn caller(tokens: u64) -> Request {
@@ -21,8 +22,8 @@ fn caller(tokens: u64) -> Request {
     tenant_request(5, tokens, None, &[limits])
 }
 
-/// Submits `requests` requests to a node, sends the admitted requests, and returns their number. Each request uses its
-/// whole reservation.
+/// Submits `requests` requests of `tokens` tokens each to `node`, sends the ones that are admitted, and returns how
+/// many were sent. Each request uses its whole reservation.
 fn spend(rig: &mut Rig, node: usize, requests: usize, tokens: u64) -> usize {
     let tickets = rig.admit_copies(node, requests, &caller(tokens));
     let sent: Vec<_> = tickets.into_iter().filter_map(|ticket| rig.send(node, ticket, tokens)).collect();
@@ -31,13 +32,15 @@ fn spend(rig: &mut Rig, node: usize, requests: usize, tokens: u64) -> usize {
     count
 }
 
-/// Exhausts the holder's slice.
+/// Sends requests through the `HOLDER` node until it has spent the tokens that it reserved in advance from the caller's
+/// rate limit.
 fn spend_slice(rig: &mut Rig) {
     let (tokens, _) = rig.holder(HOLDER).caller_holdings(&caller(COST).tenants);
     spend(rig, HOLDER, usize::try_from(tokens / COST).unwrap(), COST);
 }
 
-/// Has another node use nearly all capacity left in the ledger, in so few requests that the node gets no slice.
+/// Spends nearly all of the caller's remaining tokens through the `SPENDER` node. It uses only a few large requests, so
+/// that this node does not reserve any capacity in advance.
 fn spend_rest(rig: &mut Rig) {
     for part in [2, 4, 8, 16, 32] {
         spend(rig, SPENDER, 1, BURST / part);
@@ -62,7 +65,8 @@ fn with_slice(rules: Rules) -> Rig {
     panic!("the node never had a slice of an eighth of the burst");
 }
 
-/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
+/// Runs the scenario `schedule` twice. Asserts that the caller's rate limit holds with all ledger rules enabled, and
+/// that it is exceeded with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(&mut Rig)) {
     let run = |rules| {
         let mut rig = with_slice(rules);

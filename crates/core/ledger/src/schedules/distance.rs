@@ -16,7 +16,7 @@ const STEP_US: u64 = 1_000;
 /// and sends the replies when the entry is committed.
 struct Network {
     rig: Rig,
-    /// The round trip from each node to the leader.
+    /// The round-trip time in microseconds between each node and the leader, indexed by node.
     round_trips_us: [u64; 3],
     contacts: Vec<(u64, NodeMessage)>,
     replies: Vec<(u64, Reply)>,
@@ -64,7 +64,8 @@ impl Network {
         Some(self.rig.outcomes.remove(at).2)
     }
 
-    /// Sends one request and waits for the decision.
+    /// Submits one request to `node` and runs the network until it is decided. Returns the ticket if the request is
+    /// admitted, or `None` if it is rejected.
     fn decide(&mut self, node: usize, request: &Request) -> Option<Ticket> {
         let id = match self.rig.admit(node, request) {
             Decision::Admit(ticket) => return Some(ticket),
@@ -82,7 +83,8 @@ impl Network {
         panic!("no decision within 5 s");
     }
 
-    /// Runs clients that each send a request to the next node as soon as the previous one completes.
+    /// Simulates `clients` clients for `for_us` microseconds. Each client sends one request at a time, rotating through
+    /// the nodes. `lasts_us` returns the duration of the nth admitted request.
     fn run_clients(&mut self, clients: usize, request: &Request, lasts_us: impl Fn(u64) -> u64, for_us: u64) -> Totals {
         let mut totals = Totals::default();
         let mut all: Vec<(usize, Client)> = (0..clients).map(|client| (client % 3, Client::Idle)).collect();
@@ -147,8 +149,9 @@ fn limited_request(kind: ScopeKind, id: u8, concurrent: u64) -> Request {
     tenant_request(5, 1, None, &[TenantLimits { concurrent: Some(concurrent), ..unlimited }])
 }
 
-/// Returns a pool without limits and a pool with limits. Both are tested because a recall treats reservations in a pool
-/// without limits like slices.
+/// Returns the two pool configurations that the tests run with: one without limits and one with a concurrency limit.
+/// Both are needed because reservations in a pool without limits are treated like capacity held in advance when the
+/// leader recalls unused capacity.
 fn pools() -> [PoolLimits; 2] {
     [PoolLimits::default(), PoolLimits { concurrent: Some(100), ..PoolLimits::default() }]
 }
@@ -212,7 +215,8 @@ fn a_rejection_waits_for_other_nodes_only_if_they_hold_permits_and_not_for_long(
     assert!((SECOND..SECOND + 100_000).contains(&rejected_after_us(2, &[1])));
 }
 
-/// Verifies the formula in `docs/limits/rate-limits.md`.
+/// Checks the formula in `docs/limits/rate-limits.md` for how much of a saturated model's concurrency is lost to
+/// network latency.
 #[test]
 fn a_permit_of_a_saturated_model_is_idle_for_at_most_two_and_a_half_round_trips_per_request() {
     const PERMITS: u64 = 6;

@@ -6,8 +6,8 @@ use crate::entry::Op;
 use crate::model::{BucketLimit, NodeId, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
 use crate::rules::Rules;
 
-/// Drains a pool whose burst is four times as large at night, while one of three clocks shows nighttime. Returns the
-/// tokens that were sent.
+/// Sends as many tokens as possible to a pool whose burst is scheduled to be four times as large at night, while only
+/// one of the three nodes' clocks wrongly shows nighttime. Returns the number of tokens that were sent.
 fn spent_at_noon(rules: Rules) -> u64 {
     let mut rig = Rig::new(3, rules, token_limits(LIMIT));
     let at_night = TimedValue::Tokens(Some(BucketLimit { burst: 4 * BURST, ..LIMIT }));

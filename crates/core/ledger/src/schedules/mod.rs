@@ -23,11 +23,13 @@ const SECOND: u64 = 1_000_000;
 const BURST: u64 = 8_000;
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 4_000, per_us: SECOND }, burst: BURST };
 
-/// The node that holds a slice. `SPENDER` is the node that then uses whatever the ledger has left.
+/// The index of the node that holds pool capacity in advance (a slice) in these scenarios. `SPENDER` is the index of
+/// the node that then spends the capacity that remains in the ledger.
 const HOLDER: usize = 0;
 const SPENDER: usize = 1;
 
-/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
+/// Runs the scenario `schedule` twice. Asserts that the pool's rate limit holds with all ledger rules enabled, and that
+/// it is exceeded with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(Rules) -> Rig) {
     let sound = schedule(Rules::ALL);
     assert_eq!(sound.excess(LIMIT), 0, "with every rule on the limit must hold");
@@ -172,8 +174,8 @@ fn with_rule_l_off_a_node_is_fenced_while_it_still_spends_its_slice() {
     });
 }
 
-/// Has nodes request the probe of an open circuit one after another, while the first probe is still in flight. Returns
-/// the number of concurrent probes granted.
+/// Opens a circuit breaker, and then has several nodes ask for permission to probe the target without any probe
+/// finishing. Returns the number of probes that were granted.
 fn concurrent_probes(rules: Rules) -> usize {
     let mut rig = Rig::new(3, rules, token_limits(LIMIT));
     let failed = |failures, probe| Op::ReportCalls {

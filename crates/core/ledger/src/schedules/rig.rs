@@ -84,16 +84,18 @@ pub(crate) struct Rig {
     pub(crate) state: State,
     pub(crate) policy: Policy,
     pub(crate) log: Vec<(LogPos, Entry)>,
-    /// The number of contacts that reached the leader, excluding duplicates.
+    /// The number of node messages that have reached the leader, not counting the duplicates that the rig injects.
     pub(crate) contacts: usize,
-    /// The completed waits in order, as `(node, wait, outcome)`.
+    /// The outcomes of the requests that waited for a decision, in the order in which they were decided, as `(node
+    /// index, wait ID, outcome)`.
     pub(crate) outcomes: Vec<(usize, WaitId, WaitOutcome)>,
     nodes: Vec<Node>,
     term: u64,
     leader: usize,
     /// The requests that reached the upstream, as `(time, tokens charged)`.
     arrivals: Vec<(u64, u64)>,
-    /// Whether caller slices are restricted to token quotas.
+    /// Whether nodes can reserve capacity in advance only from callers' token quotas and not from their other limits,
+    /// as in an older cluster.
     has_token_slices_only: bool,
 }
 
@@ -104,7 +106,8 @@ impl Rig {
         Self::with_clocks(&vec![(0, 0); nodes], rules, limits)
     }
 
-    /// Creates a rig like `new`, for a cluster below level 3.
+    /// Creates a rig like [`Self::new`] that simulates an older cluster (below feature level 3), in which nodes can
+    /// reserve capacity in advance only from callers' token quotas.
     pub(crate) fn with_earlier_level(nodes: usize, limits: PoolLimits) -> Self {
         let mut rig = Self::new(nodes, Rules::ALL, limits);
         rig.has_token_slices_only = true;
@@ -191,7 +194,8 @@ impl Rig {
         (this.last_contact, this.last_reply) = (None, None);
     }
 
-    /// Divides `percent` of the pool into shares for all nodes, and lets the reachable nodes take their shares.
+    /// Switches the pool to `fair_share` mode with `percent` of its capacity split into per-node shares, and exchanges
+    /// messages until the reachable nodes have adopted their shares.
     pub(crate) fn assign_shares(&mut self, percent: u8) {
         self.set_mode(DegradedMode::FairShare, percent);
         for _ in 0..3 {
@@ -225,7 +229,8 @@ impl Rig {
         }
     }
 
-    /// Has every reachable node donate its share's overflow to the other nodes.
+    /// Has every reachable node donate the refill that overflows its full share of the pool, so that the other nodes
+    /// can use it.
     pub(crate) fn donate_overflow(&mut self) {
         let leader = &self.nodes[self.leader];
         let shared = self.state.shared_pools(leader.clock.stamp(leader.boot_time(self.now_us)));
@@ -269,7 +274,8 @@ impl Rig {
         self.nodes[node].holder.next_message(now)
     }
 
-    /// Runs one leader round on the given messages, and returns the replies without delivering them.
+    /// Has the leader process the node messages `contacts` as one log entry, and returns its replies without delivering
+    /// them.
     pub(crate) fn replies_to(&mut self, contacts: Vec<NodeMessage>) -> Vec<Reply> {
         let leader = &self.nodes[self.leader];
         let now = leader.boot_time(self.now_us);
@@ -292,8 +298,9 @@ impl Rig {
         self.outcomes.extend(outcomes.into_iter().map(|(wait, outcome)| (node, wait, outcome)));
     }
 
-    /// Sends a node's message if one is due, and delivers the leader's replies to all nodes. Each message is delivered
-    /// twice, with an older message in between.
+    /// Sends a node's next message to the leader and delivers the resulting replies. Each message is delivered twice
+    /// with an older message in between, to test duplication and reordering. Returns `false` if no message was due or
+    /// the node is disconnected.
     pub(crate) fn exchange(&mut self, node: usize) -> bool {
         let Some(contact) = self.next_message(node) else { return false };
         if self.nodes[node].is_partitioned {
@@ -308,7 +315,8 @@ impl Rig {
         true
     }
 
-    /// Runs one leader round, and delivers the replies to the reachable nodes.
+    /// Has the leader process the node messages `contacts` as one log entry, and delivers its replies to the reachable
+    /// nodes.
     pub(crate) fn run_round(&mut self, contacts: Vec<NodeMessage>) {
         for reply in self.replies_to(contacts) {
             let node = usize::try_from(reply.lease_id.node.0).unwrap();
@@ -360,7 +368,8 @@ impl Rig {
         self.nodes[node].holder.admit(now, request)
     }
 
-    /// Sends a request upstream, or returns its ticket to the holder if the send deadline has passed.
+    /// Records that a request reached the upstream and used `charged` tokens, and returns its ticket for settling. If
+    /// the ticket's send deadline has passed, releases the ticket and returns `None`.
     pub(crate) fn send(&mut self, node: usize, ticket: Ticket, charged: u64) -> Option<Ticket> {
         let now = self.boot_time(node);
         if !self.nodes[node].holder.can_send(now, &ticket) {
@@ -371,19 +380,21 @@ impl Rig {
         Some(ticket)
     }
 
-    /// Submits requests of the same size to a node, and sends those that are admitted immediately or after an exchange.
-    /// Returns the number sent.
+    /// Submits `requests` requests of `tokens` tokens each to `node`, exchanges messages with the leader, and sends the
+    /// admitted requests upstream. Returns the number sent.
     pub(crate) fn spend(&mut self, node: usize, requests: usize, tokens: u64) -> usize {
         let tickets = self.admit_all(node, requests, tokens);
         tickets.into_iter().filter_map(|ticket| self.send(node, ticket, tokens)).count()
     }
 
-    /// Submits requests like `spend`, but returns the tickets without sending the requests.
+    /// Submits `requests` requests of `tokens` tokens each to `node`, and returns the tickets of the admitted requests
+    /// without sending them upstream.
     pub(crate) fn admit_all(&mut self, node: usize, requests: usize, tokens: u64) -> Vec<Ticket> {
         self.admit_copies(node, requests, &request(tokens))
     }
 
-    /// Submits copies of an arbitrary request, like `admit_all`.
+    /// Submits `requests` copies of `request` to `node`, exchanges messages with the leader, and returns the tickets of
+    /// the admitted requests.
     pub(crate) fn admit_copies(&mut self, node: usize, requests: usize, request: &Request) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         for _ in 0..requests {
@@ -411,7 +422,8 @@ impl Rig {
         tickets.collect()
     }
 
-    /// Gives a node a slice of half the burst size, by causing one miss for a request of a quarter of the burst size.
+    /// Makes `node` hold half of `burst` tokens in advance (its slice). It sends one request for a quarter of `burst`,
+    /// which the node cannot cover locally, so that the node asks the leader for capacity.
     pub(crate) fn take_slice(&mut self, node: usize, burst: u64) {
         assert_eq!(self.spend(node, 1, burst / 4), 1);
         let (_, unspent, _) = self.holder(node).pool_holdings(POOL);
@@ -423,7 +435,8 @@ impl Rig {
         self.arrivals.iter().filter(|&&(at, _)| at >= START_US + elapsed_us).map(|&(_, charged)| charged).sum()
     }
 
-    /// Returns the number of tokens by which the worst interval exceeds B + R x (t + delta).
+    /// Returns by how many tokens the upstream traffic exceeded `limit` in the worst time interval, or 0 if it never
+    /// did. An interval of length t may carry burst + rate × (t + the send timeout).
     pub(crate) fn excess(&self, limit: BucketLimit) -> u128 {
         let delta = SEND_TIMEOUT_US + SEND_TIMEOUT_US / 1_000;
         let per = u128::from(limit.rate.per_us);
@@ -448,19 +461,21 @@ impl Rig {
         applied.outcomes
     }
 
-    /// Asserts invariants L1 and L5, which must hold after every entry.
+    /// Asserts that no token bucket holds more than its burst size (invariant L1) and that every bucket's units add up
+    /// (L5). Both must hold after every log entry.
     fn assert_invariants(&self) {
         assert_eq!(self.state.invariant_violation(), None);
     }
 
-    /// Returns the digest that another node gets by replaying the log. By L9, it must match the rig's digest.
+    /// Replays the log into a fresh ledger and returns the digest of that state. It must equal the digest of the rig's
+    /// own state, because applying the log is deterministic (invariant L9).
     pub(crate) fn replay_digest(&self) -> Digest {
         let mut state = State::new(self.rules);
         self.log.iter().for_each(|(at, entry)| _ = state.apply(*at, entry));
         state.digest()
     }
 
-    /// Returns the waits that ended in a rejection.
+    /// Returns the outcomes of the waiting requests that were rejected, keyed by `(node index, wait ID)`.
     pub(crate) fn rejections(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
         let rejected = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Rejected { .. }));
         rejected.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()

@@ -7,7 +7,7 @@ use crate::model::{QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
 use crate::rules::Rules;
 
 const BUDGET: u64 = 500;
-/// The maximum cost of a request, which is also its actual cost.
+/// The cost of each test request in nano-USD. It is used both as the reserved maximum and as the actual cost.
 const COST: u64 = 400;
 
 /// A cluster whose nodes share one session, and the total cost of the session's requests.
@@ -49,7 +49,8 @@ impl Run {
     }
 }
 
-/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
+/// Runs the scenario `schedule` twice. Asserts that the session's budget holds with all ledger rules enabled, and that
+/// it is exceeded with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(&mut Run)) {
     let spent = |rules| {
         let mut run = Run::new(rules);

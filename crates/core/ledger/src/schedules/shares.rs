@@ -10,7 +10,8 @@ use crate::time::LEASE_US;
 const PERCENT: u8 = 99;
 const SHARE: u64 = BURST * 99 / 100 / 3;
 
-/// Creates three nodes whose shares are full.
+/// Creates a three-node rig in `fair_share` mode, and runs it until each node's share of the pool has refilled
+/// completely.
 fn rig_with_shares(rules: Rules) -> Rig {
     let mut rig = Rig::new(3, rules, token_limits(LIMIT));
     rig.make_leader(2);

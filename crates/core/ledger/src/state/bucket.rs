@@ -20,16 +20,19 @@ pub struct Bucket {
     pub(crate) debt: u64,
     pub(crate) outstanding: u64,
     pub(crate) at: Stamp,
-    /// The fractional refill, which is the remainder of `rate.units * microseconds` divided by `rate.per_us`.
+    /// The part of a unit that has been refilled so far, carried over so that no refill is lost to rounding. It is the
+    /// remainder of `rate.units * elapsed microseconds` divided by `rate.per_us`.
     pub(crate) remainder: u64,
     pub(crate) books: BucketTotals,
     pub(crate) headroom: Headroom,
-    /// The current position for recording headroom and identifying refunds. Pools use the slot of ledger time, and
-    /// tenants use the reservation count.
+    /// The bucket's logical clock, under which its free space (headroom) is recorded so that a refund can be capped by
+    /// the free space since its reservation. Pools use the current slot of ledger time, and tenants use the number of
+    /// reservations made so far.
     pub(crate) mark: u64,
 }
 
-/// Cumulative totals for checking that units are conserved (L5).
+/// Running totals of where a bucket's units came from and where they went, used to check that no units are created or
+/// lost (invariant L5).
 ///
 /// The equation is `initial + minted + debt = level + outstanding + spent + burned + overflowed + trimmed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +46,8 @@ pub(crate) struct BucketTotals {
 }
 
 impl Bucket {
-    /// Creates a full bucket that keeps at most `slots` headroom minima.
+    /// Creates a full bucket. `slots` is the maximum number of entries in its history of free space (headroom), which
+    /// is used to cap refunds.
     pub(crate) fn new(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let totals = BucketTotals { initial: u128::from(limit.burst), ..BucketTotals::default() };
         Self {
@@ -64,8 +68,8 @@ impl Bucket {
         Self { level: 0, books: BucketTotals::default(), ..Self::new(limit, now, slots) }
     }
 
-    /// Creates a full bucket that accepts no refunds from before `mark`, because earlier reservations did not take
-    /// units from this bucket.
+    /// Creates a full bucket whose logical clock starts at `mark`. It accepts no refunds for reservations made before
+    /// `mark`, because they did not take units from this bucket.
     pub(crate) fn new_since(mark: u64, limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let mut bucket = Self { mark, ..Self::new(limit, now, slots) };
         bucket.record_headroom();
@@ -102,7 +106,8 @@ impl Bucket {
         self.level + left.min(self.free_space(Rules::ALL))
     }
 
-    /// Returns the total units that have overflowed by `now`, and the time at which the last whole unit was minted.
+    /// Returns the total refill that will have been discarded by `now` because the bucket was full, and the time at
+    /// which the last whole unit was refilled.
     pub(crate) fn overflow_at(&self, now: Stamp) -> (u128, Stamp) {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
@@ -143,8 +148,8 @@ impl Bucket {
         Some(Stamp(self.at.0.saturating_add(u64::try_from(wait).unwrap_or(u64::MAX))))
     }
 
-    /// Returns whether `units` can be taken now. Nothing can be taken while the leased units exceed the burst size
-    /// (L1).
+    /// Returns whether the bucket has `units` available now. While nodes hold more leased units than the burst size,
+    /// e.g. after the limit was lowered, no units are available (invariant L1).
     pub(crate) fn covers(&self, units: u64) -> bool {
         self.level >= units && (units == 0 || self.outstanding <= self.limit.burst)
     }
@@ -158,7 +163,7 @@ impl Bucket {
         self.covers(units) || is_large && self.outstanding == 0 && self.debt == 0 && self.level >= self.limit.burst
     }
 
-    /// Returns the maximum number of units that a new slice can take.
+    /// Returns the maximum number of units that a node can be granted in advance from this bucket as one new slice.
     ///
     /// A quarter of the burst size is never lent, and each slice gets at most a third of what the other slices leave of
     /// the rest. As a result, slices are large when there are few nodes and small when there are many, and each node
@@ -170,7 +175,8 @@ impl Bucket {
         if self.level < burst / 8 { 0 } else { slice_max.min(self.level / 2) }
     }
 
-    /// Leases units, which lowers the level although the units still occupy the bucket. Any shortfall becomes debt.
+    /// Moves `units` from the bucket's available level to its leased units, which still count against the burst size.
+    /// If the level is too low, the difference becomes debt that refill must repay.
     pub(crate) fn lease(&mut self, units: u64) {
         debug_assert!(self.can_admit(units, Rules { request_size_is_capped: false, ..Rules::ALL }));
         let taken = units.min(self.level);
@@ -196,7 +202,8 @@ impl Bucket {
         self.record_headroom();
     }
 
-    /// Burns units whose lease has expired (rule d).
+    /// Writes off leased `units` whose lease has expired. They are not returned to the bucket, because the node may
+    /// have spent them without reporting it (rule d).
     pub(crate) fn burn(&mut self, units: u64, rules: Rules) {
         debug_assert!(self.outstanding >= units);
         if !rules.expired_units_burn {
@@ -218,7 +225,8 @@ impl Bucket {
         self.record_headroom();
     }
 
-    /// Refunds the unused units of a reservation made at `mark`, and returns the number of units credited.
+    /// Refunds the unused `units` of a reservation that was made when the bucket's logical clock was at `mark`. Returns
+    /// the number of units that were actually credited.
     ///
     /// The credit never exceeds what the bucket would have kept if the reservation had been smaller from the start
     /// (rule f).
@@ -236,7 +244,8 @@ impl Bucket {
         counted
     }
 
-    /// Sets a new limit. A smaller burst size trims the level, and a larger burst size is reached through refill.
+    /// Replaces the bucket's limit. If the new burst size is smaller, the excess units are removed immediately. If it
+    /// is larger, the bucket fills up to it only through normal refill.
     pub(crate) fn set_limit(&mut self, limit: BucketLimit) {
         self.remainder = 0;
         self.limit = limit;
@@ -244,7 +253,8 @@ impl Bucket {
         self.record_headroom();
     }
 
-    /// Lowers the level to at most `left`, because another client has used part of the same limit.
+    /// Lowers the available units to at most `left`. Used when the provider reports less remaining capacity, because
+    /// another client has used part of the same limit.
     pub(crate) fn lower_to(&mut self, left: u64) {
         let taken = self.level.saturating_sub(left);
         self.level -= taken;
@@ -257,7 +267,8 @@ impl Bucket {
         self.outstanding == 0 && self.debt_at(now) == 0 && self.level_at(now) >= self.limit.burst
     }
 
-    /// Returns a description of the bucket's violation of L1 or L5, if there is one.
+    /// Checks that the available and leased units do not exceed the burst size (invariant L1) and that all units are
+    /// accounted for (L5). Returns a description of the violation, or `None` if both hold.
     pub(crate) fn invariant_violation(&self, rules: Rules) -> Option<&'static str> {
         let held = u128::from(self.level) + u128::from(self.outstanding);
         if rules == Rules::ALL && held > u128::from(self.limit.burst.max(self.outstanding)) {

@@ -29,7 +29,8 @@ pub struct Circuit {
 pub enum Phase {
     /// The target receives requests.
     Closed,
-    /// The circuit opened at this time. The target receives no requests except for one probe at a time.
+    /// The circuit has been open since the given time. The target receives no requests, except for one trial request
+    /// (probe) at a time.
     Open(Stamp),
     /// An operator opened the circuit, and only an operator can close it.
     ForcedOpen,
@@ -55,7 +56,8 @@ pub(crate) struct Circuits {
 /// The results of upstream requests to a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CallResults {
-    /// Whether the target responded before the failures in `failures`. A rejection also counts as a response.
+    /// Whether the target returned a response before the failures that `failures` counts, which ends any earlier run of
+    /// failures. A response that rejects the request also counts.
     pub(crate) responded: bool,
     /// The number of consecutive failures.
     pub(crate) failures: u32,
@@ -102,8 +104,9 @@ impl Circuit {
         }
     }
 
-    /// Applies the result of the probe. Empty `results` mean that the probe was never sent or that its outcome is
-    /// unknown.
+    /// Applies the result of the circuit's trial request (probe): a failure keeps the circuit open, and a response
+    /// closes it. If `results` has neither, the probe was never sent or its outcome is unknown, and the phase does not
+    /// change.
     fn end_probe(&mut self, results: CallResults, now: Stamp) {
         self.probe = None;
         let is_open = matches!(self.phase, Phase::Open(_));
@@ -158,7 +161,8 @@ impl State {
         })
     }
 
-    /// Grants a circuit's single probe if a probe is due (L8).
+    /// Allows the node in `id` to send a trial request (probe) to `target`, if its circuit is open and the next probe
+    /// is due. At most one probe per circuit is outstanding in the cluster (invariant L8).
     pub(crate) fn grant_probe(&mut self, id: ProbeId, target: &Arc<str>, probe_us_max: u64) -> Outcome {
         let now = self.stamp;
         let exclusive = self.rules.one_probe;

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 /// The maximum number of claims at a time. Each claim uses about 150 bytes of memory on every node.
 pub const CLAIMS_MAX: usize = 1_000_000;
 
-/// The number of expired claims to remove with each new claim, so that expired claims never need to be removed in bulk.
+/// The maximum number of expired idempotency claims that are removed whenever a new claim is made. This spreads out the
+/// cleanup, so that many claims never have to be removed at once.
 const PRUNE_BATCH_SIZE: usize = 4;
 
 /// A request's claim on an idempotency key.

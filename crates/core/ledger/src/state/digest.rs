@@ -14,7 +14,7 @@ use std::fmt;
 /// An odd multiplier with evenly distributed bits. Source: the 128-bit PCG multiplier, M. O'Neill, 2014.
 const MULTIPLIER: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
 
-/// A digest of the whole ledger.
+/// A 128-bit checksum of the entire ledger state, which is equal on all nodes that have applied the same log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest(pub u128);
 
@@ -72,7 +72,8 @@ impl State {
         self.digest()
     }
 
-    /// Returns whether every row that no entry has modified since [`Self::cache_digest`] still matches its cached hash.
+    /// Checks the in-memory state for corruption. Returns whether every record that no log entry has modified since
+    /// [`Self::cache_digest`] still matches its cached hash.
     pub fn is_intact(&self) -> bool {
         self.pools.is_intact()
             && self.names.is_intact()
@@ -226,8 +227,9 @@ impl<'h> ser::Serializer for &'h mut Hasher {
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> HashResult {
         self.serialize_u32(index)
     }
-    /// Hashes a field from a later form together with its name, because such fields are omitted at their default
-    /// values.
+    /// Hashes the wrapped value. If it is a field that was added in a later storage format, the field's name is hashed
+    /// too. Such fields are omitted while they have their default value, so they could otherwise be confused with each
+    /// other.
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> HashResult {
         if name == LATER_FIELD_TAG {
             let field = self.field;

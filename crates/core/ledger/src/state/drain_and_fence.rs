@@ -26,7 +26,8 @@ pub enum NodeStatus {
 }
 
 impl NodeRow {
-    /// Returns whether the node is draining or fenced, in which case it receives no slices or shares.
+    /// Returns whether the node is draining or has been declared dead (fenced). Such a node is given no capacity in
+    /// advance and no fixed share of any pool.
     pub(crate) fn is_leaving(&self) -> bool {
         self.draining || self.fenced
     }
@@ -41,8 +42,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Releases the capacity that a dead process held. Does nothing while the lease might still be valid, because the
-    /// process could still be using the capacity (rule l).
+    /// Releases the capacity held by a node's process that an operator has declared dead. Does nothing while its lease
+    /// might still be valid, because the process could still be using the capacity (rule l).
     pub(crate) fn fence(&mut self, node: NodeId, incarnation: Incarnation) -> Outcome {
         let ended = |row: &NodeRow| self.stamp.0 >= row.renewed.0 + LEASE_US || !self.rules.fence_waits_for_expiry;
         let is_gone = |row: &NodeRow| row.incarnation == incarnation && !row.fenced && ended(row);
@@ -65,7 +66,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Returns whether a node is draining or fenced, in which case it receives no slices or shares.
+    /// Returns whether `node` is draining or has been declared dead (fenced). Such a node is given no capacity in
+    /// advance and no fixed share of any pool.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(NodeRow::is_leaving)
     }

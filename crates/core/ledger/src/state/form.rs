@@ -16,35 +16,39 @@ use crate::LEVELS;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cell::Cell;
 
-/// The first byte of a serialized ledger in each form.
+/// The first byte of a serialized ledger for each storage format version, starting with version 1. The byte identifies
+/// the format when the ledger is read.
 const MARKERS: [u8; LEVELS.len()] = [10, 14, 15, 16];
 
-/// The newest form that this build supports.
+/// The newest storage format version that this build supports.
 const NEWEST: u8 = LEVELS.len() as u8;
 
-/// The type name that marks a field from a later form, so that the digest can distinguish it from neighboring fields.
+/// The serde newtype name that wraps a field added in a later storage format version. It tells the digest hasher to
+/// include the field's name, so that the field cannot be confused with its neighbors.
 pub(super) const LATER_FIELD_TAG: &str = "later";
 
 thread_local! {
     static CURRENT_FORMAT: Cell<u8> = const { Cell::new(NEWEST) };
 }
 
-/// Returns the newest form that every build in a cluster at `level` can read.
+/// Returns the newest storage format version that every node can read when the cluster is at feature level `level`.
 pub fn for_level(level: u32) -> u8 {
     LEVELS.into_iter().filter(|&released| released <= level).count().max(1) as u8
 }
 
-/// Returns the first byte of a ledger that is serialized in `form`.
+/// Returns the first byte of a ledger that is serialized in the storage format version `form`.
 pub fn marker(form: u8) -> u8 {
     MARKERS[usize::from(form) - 1]
 }
 
-/// Returns the form that a first byte identifies, or `None` if this build cannot read that form.
+/// Returns the storage format version that the first byte of a serialized ledger identifies, or `None` if this build
+/// cannot read that version.
 pub fn from_marker(first_byte: u8) -> Option<u8> {
     (1..=NEWEST).find(|&form| self::marker(form) == first_byte)
 }
 
-/// Runs `work` with `form` as the current thread's form for reading and writing a ledger.
+/// Runs `work` with the current thread set to read and write ledgers in the storage format version `form`, and then
+/// restores the previous version.
 pub fn with_format<T>(form: u8, work: impl FnOnce() -> T) -> T {
     struct FormatGuard(u8);
     impl Drop for FormatGuard {
@@ -56,12 +60,13 @@ pub fn with_format<T>(form: u8, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Returns whether the current form includes the fields that were introduced in form `since`.
+/// Returns whether the storage format version that this thread is reading or writing is `since` or later.
 pub(crate) fn is_at_least(since: u8) -> bool {
     CURRENT_FORMAT.get() >= since
 }
 
-/// Serializes a field that was introduced in form `SINCE`.
+/// Serializes a field that was added in storage format version `SINCE`. The field is omitted when an older version is
+/// written, and from human-readable output if it has its default value.
 ///
 /// # Errors
 /// Returns an error if the serializer fails.
@@ -75,7 +80,8 @@ where
     if is_absent { serializer.serialize_unit() } else { serializer.serialize_newtype_struct(LATER_FIELD_TAG, value) }
 }
 
-/// Deserializes a field that was introduced in form `SINCE`.
+/// Deserializes a field that was added in storage format version `SINCE`. When an older version is read, returns the
+/// default value without consuming any input.
 ///
 /// # Errors
 /// Returns an error if the deserializer fails.

@@ -8,10 +8,12 @@
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// The suffix minima of a bucket's headroom, by slot of ledger time. The minima increase from front to back.
+/// Tracks the smallest headroom (free space) that a token bucket has had since each past time slot, which caps refunds.
+/// The minima are stored oldest first, so their values increase from front to back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Headroom {
-    /// Pairs of `(slot, headroom)`. Each `headroom` is the minimum for all slots after the previous pair's slot.
+    /// Pairs of `(slot, headroom)`, oldest first. For any time slot after the previous pair's slot and up to `slot`,
+    /// `headroom` is the bucket's smallest free space since that time.
     minima: VecDeque<(u64, u64)>,
     most: usize,
 }
@@ -41,8 +43,8 @@ impl Headroom {
         self.minima.get(first).map_or(u64::MAX, |&(_, minimum)| minimum)
     }
 
-    /// Subtracts a credited refund from every minimum since `slot`. Older minima are capped by the minima that follow
-    /// them.
+    /// Lowers every minimum recorded since `slot` by `units`, because a refund has filled that much of the bucket.
+    /// Older minima that are no longer smaller than the lowered ones are removed.
     pub(crate) fn lower(&mut self, slot: u64, units: u64) {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
         for (_, minimum) in self.minima.range_mut(first..) {
@@ -53,8 +55,8 @@ impl Headroom {
         self.minima.drain(keep..first);
     }
 
-    /// Merges the two oldest minima into the smaller value at the later slot. This can reduce an older refund, but
-    /// never increases it.
+    /// Merges the two oldest minima into one entry, with the smaller headroom and the later slot, to limit memory use.
+    /// This can reduce the refund for an old reservation, but never increases it.
     fn merge_oldest(&mut self) {
         let Some((_, minimum)) = self.minima.pop_front() else { return };
         if let Some((_, next)) = self.minima.front_mut() {

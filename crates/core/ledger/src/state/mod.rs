@@ -64,7 +64,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use table::Table;
 
-/// The capacity ledger.
+/// The replicated state machine that tracks the limits and usage of all models and callers. Every node computes the
+/// same state by applying the Raft log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     pub(crate) at: LogPos,
@@ -75,23 +76,25 @@ pub struct State {
     pub(crate) next_pool: u32,
     pub(crate) nodes: Table<NodeId, NodeRow, 3>,
     pub(crate) tenants: Table<Scope, Tenant, 4>,
-    /// The tenants that have permits from lost incarnations. This index avoids scanning all tenants for permits that
-    /// are due for release.
+    /// The tenants whose concurrency permits are still held by a dead node process. This index avoids scanning all
+    /// tenants for permits that are due for release.
     pub(crate) with_lost: BTreeSet<Scope>,
     pub(crate) charged: Table<(NodeId, Incarnation, u64), Vec<ChargedQuota>, 5>,
     /// A counter that increases whenever a pool's limits change, so that nodes detect changes without comparing pools.
     pub(crate) pools_version: u64,
-    /// The number of reservations made against tenants. Refunds to tenants use this counter as their clock.
+    /// A counter that increases with each reservation against tenant limits. It serves as a logical clock, so that a
+    /// refund can look up how full a tenant's bucket has been since the reservation.
     pub(crate) reserved: u64,
     pub(crate) revoked: Revocations,
     /// A counter that increases whenever a tenant's limits are set, which signals nodes to check the limits again.
     pub(crate) limits_version: u64,
-    /// The finalized cluster level, or 0 if no level has been finalized.
+    /// The feature level that the cluster has finalized, which determines the ledger features that nodes can use. It is
+    /// 0 if no level has been finalized.
     pub(crate) level: u32,
     pub(crate) circuits: Circuits,
     pub(crate) claims: IdempotencyClaims,
-    /// The sessions that were stopped or exhausted when their rows were removed, each with the last day to keep its
-    /// name.
+    /// The stopped or exhausted sessions whose rows have been removed. Each value is the last day on which the
+    /// session's name is blocked from reuse.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) ended_sessions: Table<Scope, u64, 9>,
     /// The active guardrail rules.
@@ -125,7 +128,8 @@ impl State {
         form::for_level(self.level) >= release
     }
 
-    /// Returns the rules that apply at the cluster's level, so that all builds in the cluster make the same decisions.
+    /// Returns the ledger's rules, with those that the cluster's feature level does not support yet turned off. Nodes
+    /// that run different builds then make the same decisions.
     pub(crate) fn active_rules(&self) -> Rules {
         Rules {
             admits_above_burst: self.rules.admits_above_burst && self.has_release(3),
@@ -282,8 +286,8 @@ impl State {
         Outcome::Up(incarnation)
     }
 
-    /// Settles the capacity that a dead process held. Returns the burned units that were charged without the ledger
-    /// knowing which requests used them.
+    /// Settles the capacity that a dead node process held. Returns the leased tokens that were burned (charged in full
+    /// without knowing which requests used them), each with the incarnation that held them.
     ///
     /// Rate units are burned, quotas are charged in full, and permits are released. `is_closed` indicates that the
     /// process's upstream connections are known to be closed, because the kernel closed them or an operator confirmed
@@ -324,8 +328,8 @@ impl State {
         old.into_losses()
     }
 
-    /// Settles a lost reservation against its caller's limits as if it had been fully used, and returns the quota
-    /// charges. If the request might still be running, its permits stay in use until `runs_until`.
+    /// Charges a dead process's reservation to its caller's limits as if it had been fully used, and returns the quota
+    /// charges. If the request might still be running, its concurrency permits stay in use until `runs_until`.
     fn charge_in_full(&mut self, reservation: &Reservation, runs_until: Option<Stamp>) -> Vec<ChargedQuota> {
         let mut charges = Vec::new();
         let permits = reservation.slice.map_or(1, |slice| slice.permits);
@@ -363,7 +367,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Ends a node's lease by burning its leased units and incrementing its epoch.
+    /// Ends a node's lease and increments its epoch. The leased rate limit units are burned (forfeited), because the
+    /// node might have spent them.
     ///
     /// Permits are not burned, because in-flight requests continue. In its next epoch, the node reports how many
     /// permits it still uses.
@@ -386,8 +391,8 @@ impl State {
         }
     }
 
-    /// Burns the units of reservations that the node has not reported as started, because the node might have started
-    /// them anyway. Returns the burned tokens for each pool.
+    /// Burns (forfeits) the rate limit units of reservations that the node has not reported as started, because the
+    /// node might have started the requests anyway. Returns the number of burned tokens for each pool.
     fn burn_unstarted(&mut self, node: NodeId, row: &mut NodeRow) -> BTreeMap<PoolId, u64> {
         let mut tokens: BTreeMap<PoolId, u64> = BTreeMap::new();
         let mut over = Vec::new();
@@ -471,7 +476,8 @@ impl State {
         self.close_windows()
     }
 
-    /// Removes the charges that can no longer be corrected because all of their windows are closed.
+    /// Forgets the quota charges for lost reservations once all of their quota windows have closed, because those
+    /// charges can no longer be corrected.
     fn close_windows(&mut self) -> Outcome {
         let windows = self.windows;
         self.charged.retain(|_, charges| charges.iter().any(|charge| charge.quotas.is_open(windows)));
@@ -515,8 +521,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Activates guardrail rules if they have the next version number. If two changes are concurrent, the second is
-    /// based on outdated rules and has no effect.
+    /// Activates `rules` if their version number directly follows that of the active guardrail rules. Of two concurrent
+    /// changes, the second therefore has no effect, because it is based on outdated rules.
     fn set_firewall(&mut self, rules: FirewallRules) -> Outcome {
         if self.firewall.number.checked_add(1) != Some(rules.number) {
             return Outcome::Nothing;
@@ -525,7 +531,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Activates a model list if it has the next version number, like [`Self::set_firewall`].
+    /// Activates `models` if its version number directly follows that of the active model list. Of two concurrent
+    /// changes, the second therefore has no effect.
     fn set_models(&mut self, models: ModelList) -> Outcome {
         if self.models.number.checked_add(1) != Some(models.number) {
             return Outcome::Nothing;

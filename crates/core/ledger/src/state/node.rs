@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A node and its current incarnation.
+/// The ledger's record of one node's current process, including its lease and its open reservations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
     pub(crate) incarnation: Incarnation,
@@ -23,18 +23,21 @@ pub struct NodeRow {
     pub(crate) low: u64,
     /// The open reservations by sequence number. They are boxed so that tree operations move little data.
     pub(crate) open: BTreeMap<u64, Box<Reservation>>,
-    /// The ended reservations at or above `low`, which are kept to detect delayed duplicates.
+    /// The sequence numbers of ended reservations that are not yet below the low-water mark `low`. They are kept to
+    /// detect delayed duplicate messages.
     pub(crate) closed: BTreeSet<u64>,
-    /// The tokens that the node held when its leases ended. The node's next report clears this list, because a live
-    /// node accounts for its own requests.
+    /// The leased tokens that were charged in full because one of the node's leases expired. The node's next report
+    /// clears this list, because a live node accounts for its own requests.
     pub(crate) burned: Vec<BurnedUnits>,
-    /// The tokens that earlier incarnations held when they ended. This incarnation's first report clears the list.
+    /// The leased tokens that were charged in full when earlier processes of this node died, each with the process's
+    /// incarnation. The current process's first report clears the list.
     pub(crate) losses: Vec<(Incarnation, BurnedUnits)>,
     /// Whether an operator has declared the node's process dead. Starting a new process clears this flag.
     pub(crate) fenced: bool,
     /// Whether an operator is draining the node. This flag carries over to a new process.
     pub(crate) draining: bool,
-    /// Whether the node's lease ended while it held permits in slices. The node's next report clears this flag.
+    /// Whether the node's lease expired while it held concurrency permits from callers' limits, and the node has not
+    /// reported since. The node's next report clears this flag.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) is_silent: bool,
 }
@@ -44,10 +47,10 @@ pub struct NodeRow {
 pub(crate) struct BurnedUnits {
     pub(crate) pool: PoolId,
     pub(crate) epoch: Epoch,
-    /// The tokens that the node had reported as spent in that epoch.
+    /// The number of tokens that the node had reported as spent before its lease ended.
     pub(crate) spent: u64,
-    /// The tokens that the node held in addition to `spent`. They were burned, so they are charged in full whether or
-    /// not the node spent them.
+    /// The leased tokens that the node had not reported as spent or returned when its lease ended. They are charged in
+    /// full, whether or not the node spent them.
     pub(crate) out: u64,
 }
 
@@ -57,7 +60,8 @@ pub(crate) struct Reservation {
     pub(crate) pool: PoolId,
     pub(crate) epoch: Epoch,
     pub(crate) amounts: Amounts,
-    /// Whether the pool units are still counted in this reservation instead of in the node's counters.
+    /// Whether this reservation still holds the units that it took from the pool. Once the node reports that the
+    /// request has started, the units move to the node's lease counters.
     pub(crate) attached: bool,
     pub(crate) tenants: Vec<TenantHold>,
     pub(crate) quota_left: Option<u64>,
@@ -65,16 +69,18 @@ pub(crate) struct Reservation {
     pub(crate) slot: u64,
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) session_left: [Option<u64>; 2],
-    /// The capacity held in addition to quotas, if the reservation is a slice of all of a caller's limits.
+    /// The request count and concurrency permits of this reservation, if it is a slice: a part of a caller's limits
+    /// that a node uses to admit requests locally. `None` for a single request, or for a slice of only token quotas.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) slice: Option<LentSlice>,
-    /// Whether the units of the caller's rate limits are still leased instead of spent, because the node might not have
-    /// started the request yet.
+    /// Whether the units reserved from the caller's rate limits still count as leased. They count as spent only once
+    /// the node has started the request or might have.
     #[serde(serialize_with = "form::write::<3, _, _>", deserialize_with = "form::read::<3, _, _>")]
     pub(crate) rates_leased: bool,
 }
 
-/// The quota charge for a lost reservation, which is kept until it is corrected or its windows close.
+/// The quota amount that was charged in full for a reservation of a dead process. It is kept until it is corrected to
+/// the actual usage or its quota windows close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChargedQuota {
     pub(crate) scope: Scope,
@@ -101,7 +107,8 @@ impl NodeRow {
         }
     }
 
-    /// Returns the burned units of this incarnation and earlier incarnations that have not been accounted for.
+    /// Consumes the row and returns the tokens that were charged in full for expired leases and not yet attributed to
+    /// requests. Each entry has the incarnation (this process or an earlier one) that held the tokens.
     pub(crate) fn into_losses(self) -> Vec<(Incarnation, BurnedUnits)> {
         let mut losses = self.losses;
         losses.extend(self.burned.into_iter().map(|burned| (self.incarnation, burned)));
@@ -123,8 +130,8 @@ impl NodeRow {
         }
     }
 
-    /// Raises the low-water mark and forgets the ended reservations below it. The mark never passes an open
-    /// reservation, regardless of what the node reports.
+    /// Raises the low-water mark, the sequence number below which all reservations have ended, and forgets the ended
+    /// reservations below it. The mark never passes an open reservation, regardless of what the node reports.
     pub(crate) fn raise_low_water_mark(&mut self, low: u64) {
         let low = self.open.keys().next().map_or(low, |&first| low.min(first));
         if low > self.low {

@@ -63,7 +63,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Moves the units of reservations into the node's counters, because the node has started those requests.
+    /// Moves the pool units of the reservations in `absorbed` into the node's lease counters, because the node has
+    /// started those requests. `absorbed` contains sequence numbers.
     fn absorb(&mut self, lease_id: LeaseId, row: &mut NodeRow, absorbed: &[u64]) {
         for &seq in absorbed {
             let Some(reservation) = row.open.get_mut(&seq).filter(|reservation| reservation.attached) else { continue };
@@ -80,7 +81,8 @@ impl State {
         }
     }
 
-    /// Ends a reservation exactly once (L6). A duplicate report finds the reservation already closed.
+    /// Ends a reservation and settles its usage exactly once (invariant L6). A duplicate report finds the reservation
+    /// already closed and has no effect.
     fn end_reservation(&mut self, row: &mut NodeRow, end: ReservationEnd) {
         let Some(mut reservation) = row.open.remove(&end.seq) else {
             row.close(end.seq);

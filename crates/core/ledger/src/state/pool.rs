@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The maximum number of headroom minima that a pool's bucket keeps.
+/// The maximum number of entries in a pool bucket's history of minimum free space, which is used to cap refunds.
 const POOL_SLOTS: usize = 1_024;
 
 /// The upstream capacity of a model.
@@ -20,7 +20,8 @@ const POOL_SLOTS: usize = 1_024;
 pub struct Pool {
     pub(crate) name: Arc<str>,
     pub(crate) limits: PoolLimits,
-    /// The part of the limits that is not divided into shares. The ledger makes its grants from this part.
+    /// The pool's limits minus the shares that are set aside for individual nodes. Leases and reservations are granted
+    /// from this remainder.
     pub(crate) common: PoolLimits,
     pub(crate) sharing: PoolShares,
     pub(crate) request_us_max: u64,
@@ -29,11 +30,12 @@ pub struct Pool {
     pub(crate) tokens: Option<Bucket>,
     pub(crate) requests: Option<Bucket>,
     pub(crate) leases: BTreeMap<NodeId, PoolLease>,
-    /// The permits of reservations that their nodes have not started yet.
+    /// The number of concurrency permits reserved for requests that their nodes have not started yet.
     pub(crate) attached_permits: u64,
-    /// The permits of lost incarnations, as pairs of release time and permit count.
+    /// The concurrency permits still held by dead node processes, as pairs of release time and permit count.
     pub(crate) lost: Vec<(Stamp, u64)>,
-    /// A description of the violated invariant, if any. A frozen pool grants nothing (see the crate documentation).
+    /// If set, the pool is frozen and grants no capacity, and the text describes the accounting invariant that was
+    /// violated (see the crate documentation).
     pub(crate) frozen: Option<String>,
     /// The bucket for input tokens, if they have a separate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
@@ -45,7 +47,8 @@ pub struct Pool {
     pub(crate) provider: Provider,
 }
 
-/// The capacity that one node holds in a pool, as cumulative counters since the start of its epoch.
+/// The capacity that one node has leased from a pool, as cumulative counters since the start of the node's current
+/// lease epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PoolLease {
     pub(crate) incarnation: Incarnation,
@@ -54,7 +57,8 @@ pub(crate) struct PoolLease {
     pub(crate) overrun: u64,
     pub(crate) requests: Balance,
     pub(crate) permits: Balance,
-    /// Whether the node has yet to report how many permits it still uses in this epoch.
+    /// Whether the node's previous lease ended and the node has not yet reported how many concurrency permits it still
+    /// uses.
     pub(crate) permits_unsettled: bool,
     pub(crate) refunds: BTreeMap<u64, (u64, u64)>,
     pub(crate) refund_floor: u64,
@@ -100,8 +104,8 @@ impl Balance {
 }
 
 impl PoolLease {
-    /// Returns whether the node holds units that would be burned, or permits that would become unsettled, if the lease
-    /// ended.
+    /// Returns whether the node holds any capacity that the end of its lease would affect: unspent rate limit units,
+    /// which would be forfeited, or concurrency permits, which it would have to report again.
     pub(crate) fn is_held(&self) -> bool {
         let permits = if self.permits_unsettled { 0 } else { self.permits.outstanding() };
         permits > 0 || self.rates().iter().any(|balance| balance.outstanding() > 0)
@@ -123,7 +127,8 @@ impl PoolLease {
         self.permits.granted += amounts.permits;
     }
 
-    /// Raises the overrun counters to the reported values, and returns the increases.
+    /// Raises the counters of tokens used beyond reservations to the `reported` totals. Returns the increase for each
+    /// rate limit.
     fn raise_overruns(&mut self, reported: ByRate<u64>) -> ByRate<u64> {
         let [input, output] = &mut self.apart.overruns;
         let mut more = [0; 4];
@@ -134,7 +139,8 @@ impl PoolLease {
         more
     }
 
-    /// Raises a slot's refund counters to the reported values, and returns the increases.
+    /// Raises the counters of units refunded for time slot `slot` to the `reported` totals. Returns the increase for
+    /// each rate limit.
     fn raise_refund(&mut self, slot: u64, reported: ByRate<u64>) -> ByRate<u64> {
         let raise = |refunds: &mut BTreeMap<u64, (u64, u64)>, reported: (u64, u64)| {
             let known = refunds.entry(slot).or_default();
@@ -150,8 +156,8 @@ impl PoolLease {
         [tokens, requests, input, output]
     }
 
-    /// Removes the slots before `oldest`, which receive no more refunds. Delayed duplicates for those slots are
-    /// ignored.
+    /// Removes the refund counters of time slots before `oldest`, which receive no more refunds. Delayed duplicate
+    /// reports for those slots are then ignored.
     fn close_slots(&mut self, oldest: u64) {
         self.refund_floor = self.refund_floor.max(oldest);
         for refunds in [&mut self.refunds, &mut self.apart.refunds] {
@@ -212,7 +218,8 @@ impl Pool {
         self.sync_limits(now);
     }
 
-    /// Updates the buckets and the common part after the configured limits or the provider's limits have changed.
+    /// Applies a change in the configured limits or the provider's limits by creating any missing buckets. If no node
+    /// owns a share of the pool, also updates the limits from which the ledger grants capacity.
     pub(crate) fn sync_limits(&mut self, now: Stamp) {
         let limits = self.effective_limits();
         for (bucket, limit) in self.bucket_fields_mut().into_iter().zip(limits.rates()) {
@@ -225,7 +232,8 @@ impl Pool {
         }
     }
 
-    /// Sets the common part, which is the part of the limits that is not divided into shares.
+    /// Sets the limits from which the ledger grants capacity, and updates the buckets to match. `common` is the pool's
+    /// limits minus the shares set aside for individual nodes.
     pub(crate) fn set_common(&mut self, common: PoolLimits) {
         if self.common == common {
             return;
@@ -245,7 +253,8 @@ impl Pool {
         leased + lost + self.attached_permits
     }
 
-    /// Returns the number of permits that can still be granted (L3).
+    /// Returns the number of concurrency permits that can still be granted without exceeding the pool's limit
+    /// (invariant L3), or `u64::MAX` if there is no limit.
     pub fn permits_free(&self) -> u64 {
         self.common.concurrent.map_or(u64::MAX, |limit| limit.saturating_sub(self.permits_out()))
     }
@@ -256,12 +265,13 @@ impl Pool {
         !self.lost.is_empty() || self.leases.values().any(|lease| lease.permits_unsettled)
     }
 
-    /// Returns the units that a request consumes from the pool's existing limits.
+    /// Returns the rate limit units and concurrency permits that a request with usage `spend` takes from the pool. Only
+    /// the limits that the pool has are counted.
     pub(crate) fn cost(&self, spend: Spend) -> Amounts {
         self.terms(Rules::ALL).cost(spend)
     }
 
-    /// Returns whether the pool has capacity for a slice of this size.
+    /// Returns whether the pool has enough capacity available to lease `amounts` to a node.
     pub(crate) fn covers(&self, amounts: Amounts) -> bool {
         self.has_capacity(amounts, Bucket::covers)
     }
@@ -278,8 +288,8 @@ impl Pool {
             && (amounts.permits == 0 || amounts.permits <= self.permits_free())
     }
 
-    /// Returns the time at which refill alone will allow a request, or `None` if the request is waiting for something
-    /// else.
+    /// Returns the time at which the pool's buckets will have refilled enough to admit a request with usage `spend`.
+    /// Returns `None` if refilling is not enough, e.g. because no concurrency permit is free.
     pub(crate) fn refill_time(&self, spend: Spend, rules: Rules) -> Option<Stamp> {
         let cost = self.cost(spend);
         if cost.permits > self.permits_free() {
@@ -295,7 +305,8 @@ impl Pool {
         rates.try_fold(Stamp(0), |latest, (bucket, units)| Some(latest.max(filled(bucket, units)?)))
     }
 
-    /// Leases units from the buckets. The caller is responsible for counting permits.
+    /// Leases the rate limit units in `amounts` from the pool's buckets. The calling code must count the concurrency
+    /// permits itself.
     pub(crate) fn take(&mut self, amounts: Amounts) {
         self.each_bucket(amounts, Bucket::lease);
     }
@@ -305,7 +316,7 @@ impl Pool {
         self.each_bucket(amounts, |bucket, units| bucket.release(units.min(bucket.outstanding)));
     }
 
-    /// Burns leased units, so that they do not return to the buckets.
+    /// Forfeits the leased rate limit units in `amounts` instead of returning them to the buckets.
     pub(crate) fn burn(&mut self, amounts: Amounts, rules: Rules) {
         self.each_bucket(amounts, |bucket, units| bucket.burn(units.min(bucket.outstanding), rules));
     }
@@ -368,7 +379,8 @@ impl Pool {
         }
     }
 
-    /// Ends a node's lease (rule d). Its rate units are burned, and its permits stay unsettled until its next report.
+    /// Ends a node's lease on this pool and starts epoch `next`. The node's unspent rate limit units are forfeited,
+    /// because it might have used them (rule d). Its concurrency permits stay in use until its next report.
     pub(crate) fn expire(&mut self, node: NodeId, next: Epoch, rules: Rules) {
         let Some(lease) = self.leases.get_mut(&node) else { return };
         let out = Amounts::new(lease.rates().map(|balance| balance.outstanding()), 0);
@@ -393,7 +405,8 @@ impl Pool {
         self.frozen.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// Returns a description of the pool's violation of L1 or L5, if there is one.
+    /// Checks that no bucket exceeds its burst size (invariant L1) and that all units are accounted for (invariant L5).
+    /// Returns a description of the first violation, if any.
     pub(crate) fn invariant_violation(&self, rules: Rules) -> Option<String> {
         for (kind, bucket) in self.buckets().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };

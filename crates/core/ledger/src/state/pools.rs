@@ -12,30 +12,33 @@ use std::ops::Deref;
 
 type Rows = Table<PoolId, Pool, 1>;
 
-/// The pools by ID, with their index.
+/// The table of pools by ID, with an index of the pools that need periodic processing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pools {
     rows: Rows,
     /// The pools that might have changed since the last call to [`Self::update_index`].
     changed: Vec<PoolId>,
     index: Index,
-    /// The log index of the entry that last advanced the shares, and the nodes that were leaving at that time.
+    /// The log index of the entry that last recalculated the nodes' pool shares, and the nodes that were leaving the
+    /// cluster at that time.
     advanced: Option<(u64, BTreeSet<NodeId>)>,
-    /// The shared pools that have changed since the shares were last advanced.
+    /// The pools that have changed since their per-node shares were last recalculated.
     stale: BTreeSet<PoolId>,
 }
 
 /// An index of pools by their state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
-    /// For each node, the pools in which it holds units that would be burned or become unsettled if its lease ended.
+    /// For each node, the pools from which it has leased rate limit units or concurrency permits. These are the pools
+    /// that the end of its lease would affect.
     leased: BTreeMap<NodeId, BTreeSet<PoolId>>,
     /// The pools with permits that will be released by a timeout.
     with_expiring_permits: BTreeSet<PoolId>,
-    /// The pools that have a mode for operating without a majority.
+    /// The pools that have a degraded mode set, which defines how nodes admit requests while they cannot reach a Raft
+    /// majority.
     shared: BTreeSet<PoolId>,
-    /// The shared pools that have buckets, and therefore change over time. Each message from a node advances their
-    /// buckets to the current time.
+    /// The pools in `shared` that have rate limit buckets, which refill over time. Each message from a node advances
+    /// these buckets to the current time.
     shared_with_buckets: BTreeSet<PoolId>,
     /// The pools whose provider is in backoff or has only just left it.
     in_backoff: BTreeSet<PoolId>,
@@ -85,7 +88,8 @@ impl Pools {
         self.rows.remove(id);
     }
 
-    /// Returns a mutable iterator over all pools. Only entries that end a node's incarnation or lease need this.
+    /// Returns a mutable iterator over all pools, and marks every pool as changed. Only log entries that end a node's
+    /// process or lease need to visit all pools.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PoolId, &mut Pool)> {
         self.changed.extend(self.rows.iter().map(|(&id, _)| id));
         self.rows.iter_mut()
@@ -115,7 +119,8 @@ impl Pools {
         }
     }
 
-    /// Returns the shared pools whose shares the entry at `index` still has to advance.
+    /// Returns the pools whose per-node shares must still be recalculated for the log entry at `index`. If the set of
+    /// `leaving` nodes has changed, every pool that can have shares is returned.
     ///
     /// These are the pools that have changed and, once per entry, the pools that have buckets. Advancing the other
     /// pools would have no effect.
@@ -130,15 +135,16 @@ impl Pools {
         }
     }
 
-    /// Records that the entry at `index` has advanced the shares. Once per entry is enough unless something else
-    /// changes.
+    /// Records that the per-node shares were recalculated for the log entry at `index`, with the given `leaving` nodes.
+    /// The same entry does not recalculate them again unless something else changes.
     pub(crate) fn mark_advanced(&mut self, index: u64, leaving: BTreeSet<NodeId>) {
         self.update_index();
         self.stale.clear();
         self.advanced = Some((index, leaving));
     }
 
-    /// Returns whether a node holds units of any pool that would be burned or become unsettled if its lease ended.
+    /// Returns whether `node` has leased rate limit units or concurrency permits from any pool, so that the end of its
+    /// lease would affect that pool.
     pub(crate) fn has_holder(&self, node: NodeId) -> bool {
         self.index.leased.contains_key(&node)
     }
@@ -154,7 +160,8 @@ impl Pools {
         self.index.in_backoff.iter().copied()
     }
 
-    /// Returns the pools that have a mode for operating without a majority.
+    /// Returns the pools that have a degraded mode set, which defines how nodes admit requests while they cannot reach
+    /// a Raft majority.
     pub(crate) fn shared_pools(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
         self.index.shared.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }

@@ -13,7 +13,7 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The time for which the first request after a backoff is the only request.
+/// How long other requests wait after the first request is sent to a provider at the end of a backoff, in microseconds.
 ///
 /// The cluster does not wait for a response, because a provider rejects a request immediately but can take a long time
 /// to respond. This period covers the grant, the provider's rejection and its report at a latency of 150 ms between
@@ -75,7 +75,8 @@ impl Pool {
         self.provider.effective_limits(self.limits)
     }
 
-    /// Returns the terms under which the pool admits a request.
+    /// Returns the pool's limits together with the rules for applying them to a request, such as which rates are
+    /// limited by the provider instead of the configuration.
     pub(crate) fn terms(&self, rules: Rules) -> PoolTerms {
         let configured = self.limits.rates();
         let reported = self.provider.limits.rates();
@@ -108,8 +109,8 @@ impl Pool {
         self.provider.rest.is_some_and(|backoff| backoff.first.is_none())
     }
 
-    /// Records that a request was admitted. The first request after a backoff starts a short wait, and the second
-    /// request clears the backoff.
+    /// Records an admitted request in the provider's backoff state. The first request after a backoff is a probe, which
+    /// makes other requests wait briefly. The second request ends the backoff.
     pub(crate) fn advance_backoff(&mut self, now: Stamp) {
         if let Some(backoff) = &mut self.provider.rest {
             if backoff.first.is_none() {

@@ -7,7 +7,7 @@ use crate::entry::Effect;
 use crate::model::{CountedQuotas, QuotaKind, QuotaLimit, Scope, ScopeKind, Windows};
 use serde::{Deserialize, Serialize};
 
-/// The usage thresholds that emit an effect, in percent.
+/// The percentages of a quota at which an `Effect::QuotaReached` notification is emitted.
 const THRESHOLDS: [u8; 3] = [80, 90, 100];
 
 /// The number of days during which a charge to a lifetime quota can be corrected.
@@ -19,7 +19,7 @@ pub(crate) struct Quota {
     pub(crate) kind: QuotaKind,
     pub(crate) now: Window,
     pub(crate) last: Window,
-    /// The highest threshold that was reached in the current window.
+    /// The highest notification threshold that usage has reached in the current window, in percent of the quota.
     reached: u8,
 }
 
@@ -33,12 +33,12 @@ pub(crate) struct Window {
     pub(crate) adjusted: i64,
 }
 
-/// The quotas and windows in which a reservation holds capacity.
+/// Records which of a tenant's quotas a reservation counts against, and in which time windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldQuotas {
-    /// A bit set with one bit for each held quota kind.
+    /// A bit set with one bit for each `QuotaKind` that the reservation counts against.
     kinds: u32,
-    /// The tenant's windows at the time of the reservation.
+    /// The tenant's current quota windows (day, month and quarter hour) when the reservation was made.
     windows: Windows,
     /// The tenant's offset from UTC in quarter hours, if the tenant has a custom time zone.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
@@ -58,7 +58,8 @@ impl HeldQuotas {
         self.kinds != 0
     }
 
-    /// Adds the held quotas and their windows to `counted`. `scope` must be a key, a user or a team.
+    /// Records in `counted` which quotas and time windows this reservation counts against. `scope` is the owner of the
+    /// quotas, and must be a key, a user or a team.
     pub(crate) fn add_to(&self, scope: Scope, counted: &mut CountedQuotas) {
         let held = QuotaKind::ALL.into_iter().filter(|&kind| self.window(kind).is_some());
         // A per-model scope would set its owner's bits, but the owner might not have such a quota.
@@ -73,12 +74,14 @@ impl HeldQuotas {
         };
     }
 
-    /// Returns the window in which the given quota is held, or `None` if that quota is not held.
+    /// Returns the index of the time window in which the reservation counts against the quota `kind`, or `None` if it
+    /// does not count against that quota.
     pub(crate) fn window(&self, kind: QuotaKind) -> Option<u64> {
         (self.kinds & 1 << kind.number() != 0).then(|| self.windows.get(kind))
     }
 
-    /// Returns whether the charge to any held quota can still be corrected.
+    /// Returns whether the reservation's charge can still be corrected in at least one quota. Corrections are accepted
+    /// through the following window, or for `LIFETIME_CORRECTION_DAYS` days for a lifetime quota.
     pub(crate) fn is_open(&self, now: Windows) -> bool {
         let now = self.ahead.map_or(now, |ahead| now.with_offset(ahead));
         QuotaKind::ALL.into_iter().any(|kind| {
@@ -115,7 +118,7 @@ impl Quota {
         self.now.pending = self.now.pending.saturating_add(units);
     }
 
-    /// Releases a hold of `held` units in window `index`, and adds `used` to the window's usage.
+    /// Releases `held` reserved units in the quota window `index`, and adds the actual usage `used` to that window.
     pub(crate) fn settle(&mut self, index: u64, held: u64, used: u64) {
         let Some(window) = self.window(index) else { return };
         window.pending = window.pending.saturating_sub(held);
@@ -135,8 +138,8 @@ impl Quota {
         self.now.used = used;
     }
 
-    /// Changes the usage in window `index`, and returns `false` if the window is not open. Unlike an adjustment, this
-    /// change is also reflected in the usage records.
+    /// Adds `delta` to the usage in window `index` because requests were repriced. Returns `false` if that window is
+    /// closed. Unlike a manual adjustment, repricing also changes the usage records.
     pub(crate) fn reprice(&mut self, index: u64, delta: i64) -> bool {
         // The previous window is open even if it had no usage and was therefore never stored.
         if index.checked_add(1) == Some(self.now.index) && self.last.index != index {
@@ -145,7 +148,8 @@ impl Quota {
         self.window(index).map(|window| window.used = window.used.saturating_add_signed(delta)).is_some()
     }
 
-    /// Emits an effect for each threshold that the current window's usage has newly reached.
+    /// Adds an `Effect::QuotaReached` to `effects` for each threshold (80%, 90% or 100% of `limit`) that usage has
+    /// newly reached in the current window.
     pub(crate) fn emit_thresholds(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
         let percent = u128::from(self.now.used) * 100 / u128::from(limit.most.max(1));
         for level in THRESHOLDS.into_iter().filter(|&level| level > self.reached && percent >= u128::from(level)) {
@@ -161,8 +165,8 @@ impl Quota {
         self.reached = THRESHOLDS.into_iter().filter(|&level| percent >= u128::from(level)).fold(self.reached, u8::max);
     }
 
-    /// Marks the highest threshold as reached regardless of usage, because a request was rejected for insufficient
-    /// quota.
+    /// Marks the quota as exhausted even if its usage is below the limit, because a request was rejected for
+    /// insufficient quota. Emits the 100% notification unless `scope` is a session.
     pub(crate) fn mark_exhausted(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
         self.reached = THRESHOLDS[2];
         if scope.kind != ScopeKind::Session {
@@ -179,7 +183,7 @@ impl Quota {
         }
     }
 
-    /// Returns whether the highest threshold was reached in the current window.
+    /// Returns whether the quota was used up, or marked as exhausted after a rejection, in the current window.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.reached >= THRESHOLDS[2]
     }
@@ -189,12 +193,13 @@ impl Quota {
         self.reached = 0;
     }
 
-    /// Returns whether the quota is in the current window.
+    /// Returns whether the quota has already been advanced to the time window given in `windows`.
     pub(crate) fn is_current(&self, windows: Windows) -> bool {
         self.now.index == windows.get(self.kind)
     }
 
-    /// Returns whether both open windows would have no usage and no holds if the quota were advanced to `windows`.
+    /// Returns whether the quota has no used or reserved units in either the current or the previous window, as of
+    /// `windows`.
     pub(crate) fn is_empty(&self, windows: Windows) -> bool {
         let mut present = *self;
         present.roll(windows);

@@ -35,7 +35,8 @@ const SMOOTHING_FACTOR: u64 = 32;
 /// The ID of a request, which consists of its node, incarnation and sequence number.
 pub(crate) type RequestKey = (NodeId, Incarnation, u64);
 
-/// The replicas of all models. A snapshot stores them after the rest of the ledger, and only if any exist.
+/// The replicas of all models, and the requests placed on them. Snapshots store this data after the rest of the ledger,
+/// and omit it if there are no replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicas {
     pub(crate) sets: Table<PoolId, ReplicaSet, 13>,
@@ -55,16 +56,17 @@ pub struct ReplicaSet {
     pub wanted: u32,
     /// The number of requests that were waiting when `wanted` was last calculated.
     pub waiting: u64,
-    /// The teams' permanent shares and time-limited bookings.
+    /// The parts of the model's capacity that are guaranteed to teams, either permanently or for a booked period.
     pub guarantees: Vec<Guarantee>,
     last_id: u32,
     last_placed: Option<Stamp>,
-    /// The slot count of the most recently ready replica, for use while no replica is available.
+    /// The concurrency limit (slot count) of the replica that last passed a health check. Autoscaling uses it as an
+    /// estimate while no replica is running requests.
     last_slots: u64,
     usual: RequestAverages,
 }
 
-/// Exponentially decaying sums over completed requests.
+/// Moving averages of the duration and output tokens of completed requests, stored as exponentially decaying sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RequestAverages {
     requests: u64,
@@ -163,7 +165,8 @@ impl State {
         &self.replicas
     }
 
-    /// Returns this ledger with the replica state that followed it in a snapshot.
+    /// Returns this ledger with its replica state set to `replicas`. Used when loading a snapshot, which stores the
+    /// replicas separately.
     #[must_use]
     pub fn with_replicas(self, replicas: Replicas) -> Self {
         Self { replicas, ..self }
@@ -174,7 +177,8 @@ impl State {
         self.replicas.placed.get(&(lease_id.node, lease_id.incarnation, seq)).copied()
     }
 
-    /// Atomically reserves a request's capacity from its pool, its caller's limits and one replica (L11).
+    /// Atomically reserves a request's capacity from its pool, from its caller's limits and on `replica`. The replica
+    /// must be ready and have enough free capacity (invariant L11).
     pub(super) fn place(
         &mut self,
         (lease_id, seq): (LeaseId, u64),
@@ -213,7 +217,8 @@ impl State {
         }
     }
 
-    /// Releases the placements of a process whose connections are closed, because engines abort such requests.
+    /// Releases the replica capacity held by the requests of a dead node process whose connections are closed.
+    /// Inference engines abort a request when its connection closes.
     pub(super) fn release_placements(&mut self, node: NodeId, incarnation: Incarnation) {
         let placed = self.replicas.placed.range((node, incarnation, 0)..=(node, incarnation, u64::MAX));
         for key in placed.map(|(&key, _)| key).collect::<Vec<_>>() {

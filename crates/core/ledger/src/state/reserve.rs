@@ -9,7 +9,8 @@ use crate::model::{CallerAmounts, CountedQuotas, PoolId, QuotaUnit, ScopeKind, S
 use std::collections::BTreeSet;
 
 impl State {
-    /// Leases units of a pool to a node if the pool has them available (L1, L3).
+    /// Leases `amounts` of a pool's capacity to a node, if that exceeds neither the pool's rate limits (invariant L1)
+    /// nor its concurrency limit (invariant L3).
     pub(crate) fn grant(&mut self, lease_id: LeaseId, id: PoolId, amounts: Amounts) -> Outcome {
         if self.nodes.get(&lease_id.node).is_none_or(|row| row.lease_id(lease_id.node) != lease_id || row.is_leaving())
         {
@@ -81,8 +82,8 @@ impl State {
         )
     }
 
-    /// Reserves amounts that the caller's limits have already allowed, without taking any pool units. If `is_lent` is
-    /// set, rate units are leased instead of spent.
+    /// Reserves `amounts` from each of the caller's tenants, but nothing from a pool. The limits must already have been
+    /// checked. If `is_lent` is set, the rate limit units count as leased to the node instead of spent.
     pub(super) fn reserve_caller_limits(
         &mut self,
         lease_id: LeaseId,
@@ -121,8 +122,8 @@ impl State {
         }
     }
 
-    /// Marks a request's leased units of its caller's rate limits as spent, because the node has started the request or
-    /// might have.
+    /// Marks the units that a request reserved from its caller's rate limits as spent, because the node has started the
+    /// request or might have.
     ///
     /// Until then, the units occupy their buckets (rule a), because the leader's reply can be delayed.
     pub(super) fn start_reservation(&mut self, reservation: &mut Reservation) {

@@ -15,7 +15,8 @@ pub(crate) struct Revocations {
 }
 
 impl Revocations {
-    /// Revokes a credential until the latest day that any operation has specified. A revocation cannot be undone.
+    /// Revokes a credential and keeps the revocation at least through `until_day`. A revocation can be extended, but
+    /// never shortened or undone.
     pub(crate) fn revoke(&mut self, credential: Credential, until_day: u64) -> Outcome {
         let known = self.rows.get(&credential).copied();
         if known.is_some_and(|known| known >= until_day) {

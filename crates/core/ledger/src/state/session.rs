@@ -17,8 +17,8 @@ const RETENTION_DAYS: u64 = 7;
 /// The number of additional days for which the name of a stopped or exhausted session stays blocked.
 const NAME_BLOCKED_DAYS: u64 = 365;
 
-/// The number of subagent sessions allowed for each session that a key can start per day. Further subagents count only
-/// toward their parent sessions.
+/// The factor by which a key's daily limit on subagent sessions exceeds its daily limit on top-level sessions.
+/// Subagents beyond the limit get no session, and their usage counts only toward their parent sessions.
 const SUB_AGENTS_PER_SESSION: u64 = 10;
 
 /// The maximum nesting depth of sessions. Deeper sessions count toward the deepest allowed session.
@@ -37,11 +37,11 @@ pub(crate) struct Session {
     last_day: u64,
     /// The token limit and the budget that the client requested, in that order.
     asked: [Option<u64>; 2],
-    /// The tokens and the budget that were added manually, in that order.
+    /// The manual increases to the session's limits, as `[tokens, budget in nano-USD]`.
     added: [u64; 2],
     stopped: bool,
-    /// For a day's shared session, the number of top-level sessions and the number of subagent sessions that started on
-    /// that day.
+    /// The number of sessions that the key started on one day, as `[top-level, subagent]`. Only the key's shared
+    /// session for that day keeps these counts.
     others: [u64; 2],
 }
 
@@ -77,9 +77,11 @@ pub struct SessionView {
     pub scope: Scope,
     /// The ID of the session's API key.
     pub key: [u8; 16],
-    /// The name of the session. Empty for a day's shared session.
+    /// The name of the session. Empty for a key's daily shared session, which covers the requests that have no
+    /// dedicated session.
     pub name: Arc<str>,
-    /// The day, if this is the shared session for that day's requests that have no dedicated session.
+    /// If this is a key's daily shared session, the day that it covers. A shared session counts the requests that have
+    /// no dedicated session.
     pub shared_day: Option<u64>,
     /// The parent session, if any.
     pub parent: Option<Scope>,
@@ -118,7 +120,8 @@ impl State {
         shared.and_then(|row| row.session.as_deref()).is_none_or(|session| session.others[index] < max_sessions)
     }
 
-    /// Returns whether a session ended so long ago that only its name is still recorded.
+    /// Returns whether a session was stopped or exhausted and its row has since been removed. Only its name is still
+    /// recorded, to block reuse.
     pub fn has_session_ended(&self, scope: Scope) -> bool {
         self.ended_sessions.contains_key(&scope)
     }
@@ -134,8 +137,8 @@ impl State {
         view(scope, self.tenants.get(&scope)?)
     }
 
-    /// Returns up to `max_sessions` sessions that follow `after`, restricted to one key if `key` is set. A day's shared
-    /// session is included only if it was used.
+    /// Returns a page of up to `max_sessions` sessions that follow the cursor `after`, restricted to one API key if
+    /// `key` is set. Daily shared sessions without any usage are omitted.
     pub fn sessions_after(&self, key: Option<[u8; 16]>, after: Option<Scope>, max_sessions: usize) -> Vec<SessionView> {
         let first = key.map_or([0; 16], |key| Scope::session(key, [0; 8]).id);
         let last = key.map_or([u8::MAX; 16], |key| Scope::session(key, [u8::MAX; 8]).id);
@@ -190,7 +193,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Stops a session, or allows it to continue and adds the tokens and budget in `added` to its limits.
+    /// Stops a session if `stop` is set. Otherwise, resumes the session and raises its limits by `added`, which is
+    /// `[tokens, budget in nano-USD]`.
     pub(super) fn change_session(&mut self, scope: Scope, stop: bool, added: [u64; 2]) -> Outcome {
         if !stop && self.ended_sessions.remove(&scope).is_some() {
             return Outcome::Done;
@@ -207,7 +211,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Removes the sessions whose retention period has passed. The names of stopped and exhausted sessions are kept.
+    /// Removes the sessions whose retention period has passed. The names of stopped and exhausted sessions stay
+    /// recorded, so that they cannot be reused.
     pub(super) fn drop_sessions(&mut self) {
         let windows = self.windows;
         let rules = self.rules;
@@ -232,7 +237,8 @@ impl Scope {
         Self { kind: ScopeKind::Session, id }
     }
 
-    /// Returns the scope of the same key's shared session for `day`, which covers requests without a dedicated session.
+    /// Returns the scope of the shared session for `day` of the API key that this scope belongs to. A shared session
+    /// counts the requests that have no dedicated session.
     #[must_use]
     pub fn shared_session(self, day: u64) -> Self {
         let mut id = self.id;
@@ -240,7 +246,7 @@ impl Scope {
         Self { kind: ScopeKind::Session, id }
     }
 
-    /// Returns the day if this scope is a shared session.
+    /// If this scope is a key's daily shared session, returns the day that the session covers.
     fn shared_session_day(self) -> Option<u64> {
         let day = u64::from_be_bytes(*self.id.last_chunk()?);
         (self.kind == ScopeKind::Session && day <= u64::from(u32::MAX)).then_some(day)

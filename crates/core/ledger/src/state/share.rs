@@ -18,30 +18,33 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The period in microseconds over which share rates are expressed. It gives a precision of 0.001 units per minute.
 const RATE_PERIOD_US: u64 = 60_000_000_000;
 
-/// A pool's mode for operating without a majority, and the shares of its owners.
+/// How a pool behaves on nodes that cannot reach a Raft majority: the degraded mode, and the share of the pool's
+/// capacity that each node can use without coordination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PoolShares {
-    /// The mode, or `None` until a mode is first set.
+    /// How nodes admit requests while they cannot reach a Raft majority, or `None` if no mode has been set yet.
     pub(crate) mode: Option<DegradedMode>,
-    /// The percentage of the pool that is divided into shares.
+    /// The percentage of the pool's limits that is set aside as per-node shares.
     pub(crate) percent: u8,
     pub(crate) owners: BTreeSet<NodeId>,
     pub(crate) shares: BTreeMap<NodeId, Share>,
 }
 
-/// One owner's share. A size of `None` means that the owner has no capacity.
+/// The part of a pool's limits that one node can use without coordination, and any pending change to it. A share of
+/// `None` means no capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
-    /// The share that the owner has acknowledged.
+    /// The share that the owning node has confirmed writing to disk, or `None` if the node has no share.
     pub(crate) held: Option<PoolLimits>,
-    /// The pending share and its version, which is the log index of the change.
+    /// A change that the owning node has not acknowledged yet, as `(version, new share)`. The version is the log index
+    /// of the change.
     pub(crate) next: Option<(u64, Option<PoolLimits>)>,
 }
 
 /// The maximum capacity that a share can take from a pool. `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Default)]
 struct ShareSize {
-    /// The units per [`RATE_PERIOD_US`] and the burst size of each rate limit.
+    /// For each rate limit, `[rate, burst size]`, with the rate in units per [`RATE_PERIOD_US`].
     rates: ByRate<[u64; 2]>,
     permits: u64,
 }
@@ -105,15 +108,16 @@ impl PoolShares {
         Some(PoolLimits { concurrent: limits.concurrent.map(part), ..limits }.with_rates(rates))
     }
 
-    /// Returns the current owners and the former owners that still have a share.
+    /// Returns the nodes that should own a share of the pool, plus any former owners whose share has not been withdrawn
+    /// yet.
     fn all_owners(&self) -> BTreeSet<NodeId> {
         self.owners.iter().chain(self.shares.keys()).copied().collect()
     }
 }
 
 impl Pool {
-    /// Moves the shares and the common part one step toward the sizes that the limits, mode and owners require. Returns
-    /// whether anything changed.
+    /// Takes the next safe step in dividing the pool's limits between per-node shares and the common remainder,
+    /// according to the current limits, mode and owners. Returns whether anything changed.
     ///
     /// Owners in `leaving` receive no share.
     fn reshare(&mut self, index: u64, leaving: &BTreeSet<NodeId>, rules: Rules) -> bool {
@@ -160,15 +164,16 @@ impl Pool {
         before != (self.common, self.sharing.clone())
     }
 
-    /// Returns whether any bucket of the common part is nearly empty.
+    /// Returns whether any of the pool's rate limit buckets is down to a quarter of its burst size or less. The nodes'
+    /// own shares are not counted.
     fn is_low(&self, now: Stamp) -> bool {
         let limited = self.buckets().into_iter().zip(self.common.rates());
         let mut limited = limited.filter_map(|(bucket, limit)| bucket.zip(limit));
         limited.any(|(bucket, limit)| bucket.level_at(now) <= limit.burst / 4)
     }
 
-    /// Returns whether the outstanding units and permits fit within the common part. Grants from before the common part
-    /// shrank might still be in use.
+    /// Returns whether the rate limit units and permits that are currently granted fit within `common`, the pool's
+    /// limits minus the per-node shares. They might not fit if they were granted before `common` was reduced.
     fn is_within_common(&self) -> bool {
         let fits = |(bucket, limit): (Option<&super::Bucket>, Option<BucketLimit>)| match (bucket, limit) {
             (Some(bucket), Some(limit)) => bucket.outstanding <= limit.burst,
@@ -190,7 +195,8 @@ impl Pool {
 }
 
 impl State {
-    /// Sets a pool's mode for operating without a majority, and the nodes that own its shares.
+    /// Sets how a pool behaves on nodes that cannot reach a Raft majority. In `fair_share` mode, `percent` of the
+    /// pool's limits is divided equally among `owners`.
     pub(crate) fn set_mode(&mut self, name: &str, mode: DegradedMode, percent: u8, owners: &[NodeId]) -> Outcome {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get_mut(id)) else { return Outcome::Nothing };
         pool.advance(self.stamp, self.rules);
@@ -202,7 +208,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Records the share versions that an owner has written to disk.
+    /// Records that `node` has written its new pool shares to disk. `shares` contains pairs of pool ID and share
+    /// version.
     pub(crate) fn acknowledge_shares(&mut self, node: NodeId, shares: &[(PoolId, u64)]) {
         for &(id, version) in shares {
             if let Some(pool) = self.pools.get_mut(&id) {
@@ -212,7 +219,8 @@ impl State {
         }
     }
 
-    /// Moves the shares of every shared pool one step toward their target sizes.
+    /// Takes the next safe step in resizing the per-node shares of each pool to match the pool's current limits, mode
+    /// and owners.
     pub(crate) fn reshare(&mut self) {
         let leaving = self.nodes.iter().filter(|(_, row)| row.is_leaving()).map(|(&node, _)| node).collect();
         let index = self.at.index;
@@ -243,8 +251,8 @@ impl State {
         }
     }
 
-    /// Returns the pools in `fair_share` mode, each with a flag that indicates whether its common part is short of
-    /// capacity.
+    /// Returns the pools in `fair_share` mode. Each pool's flag is `true` if its common capacity, which excludes the
+    /// per-node shares, is nearly used up.
     pub fn shared_pools(&self, now: Stamp) -> Vec<(PoolId, bool)> {
         let shared = self.pools.shared_pools().filter(|(_, pool)| pool.sharing.mode == Some(DegradedMode::FairShare));
         shared.map(|(id, pool)| (id, pool.is_low(now))).collect()

@@ -19,23 +19,26 @@ use crate::rules::Rules;
 use crate::time::{LEASE_US, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// The divisor that limits a slice to a fraction of the remaining quota. As a result, the leader decides on each
-/// request when a quota is nearly exhausted.
+/// A node can be lent at most `1 / QUOTA_DIVISOR` of a tenant's remaining quota for admitting requests locally. When a
+/// quota is nearly exhausted, the leader therefore decides on each request.
 const QUOTA_DIVISOR: u64 = 8;
 
-/// The capacity that a slice of all of a caller's limits holds in addition to quotas.
+/// The request count and concurrency permits in a slice, which is a part of a caller's limits lent to a node for
+/// admitting requests locally. The slice's tokens and budget are tracked in each `TenantHold`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LentSlice {
     pub(crate) requests: u64,
     pub(crate) permits: u64,
     /// The tokens that the slice's requests used in excess of the slice, as reported by the node so far.
     overrun: u64,
-    /// Whether the slice's rate units are still leased instead of spent.
+    /// Whether the slice's rate limit units still count as leased. They count as spent once the node stops admitting
+    /// requests from the slice or its lease ends.
     pub(crate) is_leased: bool,
 }
 
 impl State {
-    /// Atomically reserves a slice of a caller's limits for a node. A duplicate operation returns the same hold.
+    /// Atomically reserves a slice of a caller's limits, so that a node can admit the caller's requests locally. A
+    /// duplicate operation returns the original reservation.
     pub(crate) fn lend(&mut self, lease_id: LeaseId, seq: u64, amounts: CallerAmounts, tenants: &Tenants) -> Outcome {
         let Some(row) =
             self.nodes.get(&lease_id.node).filter(|row| row.lease_id(lease_id.node) == lease_id && !row.is_leaving())
@@ -78,7 +81,8 @@ impl State {
         }
     }
 
-    /// Settles a slice's rate units and permits after all of its requests have ended, or when the slice was void.
+    /// Settles a slice's rate limit units and concurrency permits against its final usage. Called when all requests
+    /// admitted from the slice have ended, or when the slice was never usable.
     pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: ReservationEnd) {
         let (Some(slice), Some(hold)) = (reservation.slice, reservation.tenants.first()) else { return };
         let used = end.used.unwrap_or_default().tokens;
@@ -103,8 +107,8 @@ impl State {
         }
     }
 
-    /// Releases the slice permits of nodes that have been unresponsive for so long that none of their requests can
-    /// still be running.
+    /// Releases the concurrency permits that callers' limits have lent to unresponsive nodes, once so much time has
+    /// passed that none of those nodes' requests can still be running.
     pub(super) fn free_unresponsive(&mut self) {
         let is_due = |row: &NodeRow| self.permit_release_time(row).is_some_and(|due| due <= self.stamp);
         let due: Vec<NodeId> = self.nodes.iter().filter(|(_, row)| is_due(row)).map(|(&node, _)| node).collect();
@@ -122,15 +126,15 @@ impl State {
         }
     }
 
-    /// Returns the time at which an unresponsive node's slice permits are released, or `None` if it holds no such
-    /// permits.
+    /// Returns the time at which the concurrency permits lent to an unresponsive node from callers' limits will be
+    /// released. Returns `None` if the node is responsive or has no such permits.
     pub(super) fn permit_release_time(&self, row: &NodeRow) -> Option<Stamp> {
         let longest = || self.pools.values().map(|pool| pool.request_us_max).max().unwrap_or(0);
         row.is_silent.then(|| Stamp(row.renewed.0.saturating_add(LEASE_US).saturating_add(longest())))
     }
 
-    /// Returns how much of `wanted` can be lent from a tenant's limits. `take` is the amount that other operations in
-    /// the same entry reserve.
+    /// Returns how much of `wanted` a node can borrow from a tenant's limits for admitting requests locally. `take` is
+    /// the amount that other operations in the same log entry already reserve.
     pub fn lendable(
         &self,
         limits: &TenantLimits,
@@ -161,7 +165,8 @@ impl State {
 }
 
 impl Reservation {
-    /// Returns the amounts that the reservation holds, assuming that it is a slice.
+    /// Returns the tokens, budget, request count and concurrency permits that this reservation lends to a node. Only
+    /// meaningful if the reservation is a slice instead of a single request.
     pub(super) fn lent_amounts(&self) -> CallerAmounts {
         let spend = self.tenants.first().map(|hold| hold.spend).unwrap_or_default();
         let slice = self.slice.unwrap_or_default();
@@ -170,7 +175,8 @@ impl Reservation {
 }
 
 impl Tenant {
-    /// Reduces the rate units and permits that a slice holds.
+    /// Reduces the rate limit units and concurrency permits that a node has borrowed from this tenant to the amounts in
+    /// `lowered`, and returns the unused part to the tenant.
     fn lower_rates(
         &mut self,
         hold: &mut TenantHold,
@@ -204,7 +210,7 @@ impl Tenant {
         self.free(hold, slice.permits.saturating_sub(amounts.permits));
     }
 
-    /// Reduces the quota that a slice holds.
+    /// Reduces the quota reserved by `hold` to at most `max`, and releases the difference.
     fn lower_quotas(&mut self, hold: &mut TenantHold, max: crate::model::Spend) {
         let kept = hold.spend.cap_at(max);
         for quota in &mut self.quotas {
@@ -216,14 +222,15 @@ impl Tenant {
         hold.spend = kept;
     }
 
-    /// Releases `permits` permits of a hold.
+    /// Releases `permits` concurrency permits, if the tenant had a concurrency limit when `hold` was created.
     pub(super) fn free(&mut self, hold: &TenantHold, permits: u64) {
         if hold.permit_held {
             self.permits = self.permits.saturating_sub(permits);
         }
     }
 
-    /// Returns how much of `wanted` can be lent in addition to `take`, the amount that other operations reserve.
+    /// Returns how much of `wanted` a node can borrow from this tenant's limits, given that other operations already
+    /// reserve `take`.
     fn lendable(&self, wanted: CallerAmounts, take: CallerAmounts, rules: Rules) -> CallerAmounts {
         // For a slice of only quota tokens, the node expects either the full requested amount or nothing.
         if wanted.is_tokens_only() {

@@ -10,7 +10,8 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::{Bound, RangeBounds};
 
-/// A map of rows by key. `N` is the number that identifies the table within the ledger.
+/// An ordered map that maintains the sum of its rows' hashes, for the ledger's state digest. `N` identifies the table
+/// within the ledger.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<K, V, const N: u8> {
     /// The rows, which are boxed so that the tree stays small and lookups stay in the CPU cache even with many large
@@ -18,11 +19,11 @@ pub(crate) struct Table<K, V, const N: u8> {
     slots: BTreeMap<K, Box<Slot<V>>>,
     /// The wrapping sum of the cached hashes in all slots.
     sum: u128,
-    /// The keys of the slots that are marked as touched.
+    /// The keys of the rows that might have changed since they were last hashed.
     touched: BTreeSet<K>,
 }
 
-/// A row and its cached contribution to the table's sum.
+/// A table row with its cached hash.
 #[derive(Clone, Debug)]
 pub(crate) struct Slot<V> {
     row: V,
@@ -110,7 +111,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         Some(slot.row)
     }
 
-    /// Returns a mutable iterator over all rows, and marks each visited row as touched.
+    /// Returns a mutable iterator over all rows, and marks each visited row for rehashing.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.iter_mut_where(|_| true)
     }
@@ -119,7 +120,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         self.iter_mut().map(|(_, row)| row)
     }
 
-    /// Returns a mutable iterator over the rows that match `predicate`. Other rows are not marked as touched.
+    /// Returns a mutable iterator over the rows that match `predicate`. Only those rows are marked for rehashing.
     pub(crate) fn iter_mut_where(&mut self, predicate: impl Fn(&V) -> bool) -> impl Iterator<Item = (&K, &mut V)> {
         let touched = &mut self.touched;
         self.slots.iter_mut().filter(move |(_, slot)| predicate(&slot.row)).map(|(key, slot)| {
@@ -149,7 +150,8 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         changed.fold(self.sum, |sum, (key, slot)| sum.wrapping_sub(slot.hash).wrapping_add(hash(N, key, &slot.row)))
     }
 
-    /// Hashes the touched rows and caches the results, so that the next sum does not need to hash them.
+    /// Rehashes the rows that might have changed and caches the hashes, so that `sum` does not need to compute them
+    /// again.
     pub(crate) fn cache_hashes(&mut self) {
         for key in std::mem::take(&mut self.touched) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
@@ -159,7 +161,8 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         }
     }
 
-    /// Returns whether every untouched row still matches its cached hash.
+    /// Returns whether every row that is not marked as changed still matches its cached hash. `false` means that a row
+    /// was modified without going through the table.
     pub(crate) fn is_intact(&self) -> bool {
         self.slots.iter().all(|(key, slot)| slot.touched || slot.hash == hash(N, key, &slot.row))
     }

@@ -15,19 +15,19 @@ use crate::rules::Rules;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of headroom minima that a tenant's bucket keeps. Older minima are merged, which can reduce a late
-/// refund but never increases it.
+/// The maximum number of entries in a tenant bucket's history of minimum free space, which is used to cap refunds.
+/// Older entries are merged, which can reduce a late refund but never increases it.
 const TENANT_MINIMA: usize = 32;
 
-/// A tenant's usage of its limits.
+/// The limits and current usage of one tenant, such as an API key, a user, a team or a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tenant {
     pub(crate) limits: TenantLimits,
     pub(crate) requests: Option<Bucket>,
     pub(crate) tokens: Option<Bucket>,
-    /// The permits that open reservations hold.
+    /// The number of concurrency permits that open reservations hold.
     pub(crate) permits: u64,
-    /// The permits of lost incarnations, as pairs of release time and permit count.
+    /// The concurrency permits still held by dead node processes, as pairs of release time and permit count.
     pub(crate) lost: Vec<(Stamp, u64)>,
     /// The usage of each quota kind that has ever been limited for this tenant.
     pub(crate) quotas: Vec<Quota>,
@@ -49,28 +49,31 @@ pub struct Tenant {
 pub(crate) struct TenantHold {
     pub(crate) scope: crate::model::Scope,
     pub(crate) spend: Spend,
-    /// Whether the tenant had a request rate limit when the hold was made. The next two fields record the same for the
-    /// token rate limit and the concurrency limit.
+    /// Whether the tenant had a request rate limit when the reservation was made. `tokens_held` and `permit_held`
+    /// record whether it had a token rate limit and a concurrency limit.
     pub(crate) requests_held: bool,
     pub(crate) tokens_held: bool,
     pub(crate) permit_held: bool,
     pub(crate) quotas: HeldQuotas,
-    /// The value of the reservation counter for this hold. Refunds are calculated from this point.
+    /// The value of the ledger's reservation counter, a logical clock, when this capacity was taken. A refund is capped
+    /// at the bucket's minimum free space since that point.
     pub(crate) mark: u64,
-    /// Whether the tenant had a separate input token limit and a separate output token limit, in that order.
+    /// Whether the tenant had separate token rate limits when the reservation was made, as `[input tokens, output
+    /// tokens]`.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) apart_held: [bool; 2],
 }
 
 impl TenantHold {
-    /// Returns, for each rate limit, whether the hold includes units of that limit.
+    /// Returns, for each rate limit, whether this reservation took units from it.
     fn rates_held(&self) -> ByRate<bool> {
         [self.tokens_held, self.requests_held, self.apart_held[0], self.apart_held[1]]
     }
 }
 
 impl Tenant {
-    /// Creates a tenant with no usage. `mark` is the current value of the reservation counter.
+    /// Creates a tenant with no usage. `mark` is the current value of the ledger's reservation counter, the logical
+    /// clock for refunds.
     pub(crate) fn new(limits: TenantLimits, windows: Windows, now: Stamp, mark: u64) -> Self {
         let bucket = |limit: BucketLimit| Bucket::new_since(mark, limit, now, TENANT_MINIMA);
         let [tokens, requests, input_tokens, output_tokens] = limits.rates().map(|limit| limit.map(bucket));
@@ -102,7 +105,8 @@ impl Tenant {
         [&mut self.tokens, &mut self.requests, &mut self.input_tokens, &mut self.output_tokens]
     }
 
-    /// Advances the row to the current time and windows, and adopts `limits` if they are newer.
+    /// Refills the tenant's buckets up to `now` and advances its quotas to the current windows. Adopts `limits` if they
+    /// are newer than the stored limits.
     pub(crate) fn touch(
         &mut self,
         limits: Option<&TenantLimits>,
@@ -155,8 +159,8 @@ impl Tenant {
         }
     }
 
-    /// Returns the limit that rejects a request or slice of `amounts`, and the time to retry. Returns `None` if the
-    /// amounts fit in addition to the `queued` amounts.
+    /// Checks whether `amounts` fits within the tenant's limits in addition to the `queued` amounts. Returns `None` if
+    /// it fits, and otherwise the limit that would be exceeded and when to retry.
     pub(crate) fn rejecting_limit(
         &self,
         amounts: CallerAmounts,
@@ -221,8 +225,9 @@ impl Tenant {
         None
     }
 
-    /// Reserves amounts that `rejecting_limit` has allowed, as reservation number `mark`. If `is_lent` is set, rate
-    /// units are leased instead of spent.
+    /// Reserves `amounts` from the tenant's limits, which must already have been checked with `rejecting_limit`. `mark`
+    /// is the current value of the ledger's reservation counter. If `is_lent` is set, the rate limit units count as
+    /// leased to a node instead of spent.
     pub(crate) fn take(&mut self, amounts: CallerAmounts, is_lent: bool, windows: Windows, mark: u64) -> TenantHold {
         let limits = self.limits;
         let spend = amounts.spend;
@@ -260,8 +265,8 @@ impl Tenant {
         }
     }
 
-    /// Marks a hold's leased rate units as spent because its request has started. Refunds are then calculated from
-    /// `mark`.
+    /// Marks the rate limit units reserved in `hold` as spent, because the request has started. `mark` is the current
+    /// value of the ledger's reservation counter, from which any later refund is calculated.
     pub(crate) fn start(&mut self, hold: &mut TenantHold, mark: u64) {
         let held = hold.rates_held();
         let units = hold.spend.rates(1);
@@ -273,8 +278,8 @@ impl Tenant {
         hold.mark = mark;
     }
 
-    /// Settles the hold of a single request with its actual usage, but does not release its permit. If `used` is
-    /// `None`, the entire hold is refunded.
+    /// Settles one request's reserved rate limit units and quotas against its actual usage, but does not release its
+    /// concurrency permit. If `used` is `None`, the entire reservation is refunded.
     pub(crate) fn end(&mut self, hold: &TenantHold, used: Option<Spend>, rules: Rules, effects: &mut Vec<Effect>) {
         let spent = used.unwrap_or_default();
         // Settle only the limits that applied when the hold was made, because limits might have been added or removed
@@ -296,7 +301,8 @@ impl Tenant {
         self.settle_quotas(hold, used, effects);
     }
 
-    /// Settles a hold's quotas with the actual usage. If `used` is `None`, the entire hold is refunded.
+    /// Releases the quota reserved in `hold` and charges the actual usage `used` instead. If `used` is `None`, nothing
+    /// is charged.
     pub(crate) fn settle_quotas(&mut self, hold: &TenantHold, used: Option<Spend>, effects: &mut Vec<Effect>) {
         let is_session = self.session.is_some();
         for quota in &mut self.quotas {
@@ -332,7 +338,8 @@ impl Tenant {
         Outcome::Done
     }
 
-    /// Lowers the charge for a lost reservation in the windows that were charged.
+    /// Lowers a charge that was made in full for a dead process's reservation to the actual usage `used`. The
+    /// correction applies to the quota windows of the original charge.
     pub(crate) fn correct(&mut self, charge: &ChargedQuota, used: Spend) {
         for quota in &mut self.quotas {
             if let Some(window) = charge.quotas.window(quota.kind) {
@@ -372,8 +379,8 @@ impl Tenant {
         self.limits.quotas.iter().filter_map(|(kind, limit)| Some((self.quota(kind)?, limit)))
     }
 
-    /// Returns the tenant's current windows, given the cluster's windows. A window never moves backward, so a day that
-    /// has started continues even if the tenant's clock is set back.
+    /// Returns the tenant's current quota windows, which are `cluster_windows` shifted to the tenant's time zone. A
+    /// window never moves backward, so a day that has started continues even if the tenant's clock is set back.
     pub(crate) fn windows(&self, cluster_windows: Windows) -> Windows {
         let windows = self.limits.windows(cluster_windows);
         self.quotas.iter().fold(windows, |windows, quota| windows.advance_to(quota.kind, quota.now.index))
@@ -388,8 +395,8 @@ impl Tenant {
         self.quota(kind).map_or(0, Quota::committed_usage)
     }
 
-    /// Returns whether the row is up to date, meaning that it has no buckets and all of its quotas are in their current
-    /// windows.
+    /// Returns whether advancing the tenant to the current time would change nothing, because it has no rate limit
+    /// buckets to refill and all of its quotas are in their current windows.
     pub(crate) fn is_current(&self, windows: Windows) -> bool {
         let windows = self.windows(windows);
         self.buckets().iter().all(Option::is_none) && self.quotas.iter().all(|quota| quota.is_current(windows))
@@ -402,7 +409,7 @@ impl Tenant {
         is_quiet && self.session.as_deref().is_some_and(|session| session.is_expired(windows, rules))
     }
 
-    /// Returns whether the row would be equivalent to a new row if it were advanced to `now`.
+    /// Returns whether the tenant's row can be removed, because at `now` it would be equivalent to a new row.
     ///
     /// A row whose limits were set explicitly is kept through the next day. By then, every node has read the limits
     /// from the key store.

@@ -22,20 +22,22 @@ pub const TIME_RULES_MAX: usize = 100;
 /// A setting that a schedule can override, identified by its subject and kind.
 type SettingKey = (TimedSubject, TimedKind);
 
-/// The schedules and their current state.
+/// The schedules (rules that change settings by time of day), which of them are active, and the base values that they
+/// override.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRules {
-    /// A counter that increases with each change that affects nodes.
+    /// A counter that increases whenever the schedules or their effects change, so that nodes know to read them again.
     version: u64,
     /// The schedules, sorted by name. If several active schedules set the same value, the last schedule wins.
     rules: Vec<TimeRule>,
     in_force: BTreeSet<Arc<str>>,
-    /// The active schedules according to each node's wall clock, for the nodes that disagree with `in_force`.
+    /// For each node whose wall clock disagrees with the cluster's active schedules (`in_force`), the names of the
+    /// schedules that the node considers active.
     shown: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The base values that pools had before schedules overrode them.
     own: BTreeMap<SettingKey, TimedValue>,
-    /// The scheduled settings that were overridden manually, each with whether the override persists across schedule
-    /// transitions.
+    /// The scheduled settings that an operator has overridden manually. The value is `true` if the override is
+    /// permanent, and `false` if it ends the next time a schedule changes the setting.
     by_hand: BTreeMap<SettingKey, bool>,
     tenants: BTreeMap<Scope, ScheduledTenant>,
 }
@@ -78,8 +80,8 @@ impl TimeRules {
         Some((*value, &rule.name))
     }
 
-    /// Returns `None` if a setting has no manual override. Otherwise, returns whether the override persists across
-    /// schedule transitions. Schedules do not change an overridden setting.
+    /// Returns `None` if an operator has not overridden the setting, `Some(true)` if the override is permanent, and
+    /// `Some(false)` if it ends at the next schedule transition. Schedules do not change an overridden setting.
     pub fn manual_override(&self, subject: &TimedSubject, kind: TimedKind) -> Option<bool> {
         self.by_hand.get(&(subject.clone(), kind)).copied()
     }
@@ -134,8 +136,8 @@ impl TimeRules {
         Outcome::Done
     }
 
-    /// Records the schedules that are active according to a node's clock. They take effect once a majority of the
-    /// voters report the same set.
+    /// Records that the schedules named in `rules` are active according to `node`'s wall clock. That set takes effect
+    /// once a majority of `voters` report it, so that one wrong clock cannot activate a schedule.
     fn record_vote(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
         let is_known = |name: &&Arc<str>| self.rules.iter().any(|rule| rule.name == **name);
         let reported: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
@@ -200,7 +202,8 @@ impl TimeRules {
         self.tenants.get(&scope).map(|tenant| tenant.limits)
     }
 
-    /// Stores new base limits from the key store for a tenant, and recalculates its effective limits.
+    /// Stores `limits` from the key store as a tenant's base limits, and applies the active schedules to them to get
+    /// the effective limits.
     fn set_base_limits(&mut self, limits: &TenantLimits) {
         self.version += 1;
         let base = TenantLimits { version: limits.store_version(), ..*limits };
@@ -219,7 +222,8 @@ impl TimeRules {
         limits.with_schedule_version(self.version)
     }
 
-    /// Applies the active `values` to all tenants that schedules refer to, and removes the other tenants.
+    /// Recalculates the limits of every tenant that a schedule refers to, using the active scheduled `values`. Stops
+    /// tracking tenants that no schedule refers to anymore.
     ///
     /// Returns the limits that changed, each with whether a schedule still refers to the tenant.
     fn update_tenants(&mut self, values: &BTreeMap<SettingKey, TimedValue>) -> Vec<(TenantLimits, bool)> {
@@ -284,7 +288,8 @@ impl State {
         outcome
     }
 
-    /// Updates pools and tenants for every scheduled value that differs from its value in `before`.
+    /// Updates the limits of pools and tenants after a schedule change. `before` contains the scheduled values from
+    /// before the change, and only the settings that differ are updated.
     fn apply_time_rules(&mut self, before: &BTreeMap<SettingKey, TimedValue>) {
         let values = self.time_rules.values();
         let keys: BTreeSet<&SettingKey> = before.keys().chain(values.keys()).collect();

@@ -24,9 +24,10 @@ pub struct PoolView {
     pub name: Arc<str>,
     /// The pool's configured limits.
     pub limits: PoolLimits,
-    /// The part of the limits that the ledger grants. The rest is divided into shares.
+    /// The pool's limits minus the shares that are set aside for individual nodes. Leases and reservations are granted
+    /// from this remainder.
     pub common: PoolLimits,
-    /// The mode that nodes use without a majority, or `None` if no mode has been set.
+    /// How nodes admit requests while they cannot reach a Raft majority, or `None` if no mode has been set.
     pub mode: Option<DegradedMode>,
     /// The maximum request duration, in microseconds.
     pub request_us_max: u64,
@@ -44,7 +45,8 @@ pub struct PoolView {
     pub input_tokens: Option<BucketView>,
     /// The bucket for output tokens, if they have a separate limit.
     pub output_tokens: Option<BucketView>,
-    /// The terms for admitting a request, which include the limits that the ledger grants and their source.
+    /// The limits that a request is checked against, and whether each rate limit comes from the provider or from the
+    /// configuration.
     pub terms: PoolTerms,
     /// The limits and backoff that the pool's provider reported.
     pub provider: ProviderView,
@@ -70,7 +72,8 @@ pub struct BucketView {
     pub level: u64,
     /// The units that are leased to nodes.
     pub outstanding: u64,
-    /// The units that refill still has to repay.
+    /// The usage in excess of what the bucket had available. Refill repays this debt before any units become available
+    /// again.
     pub debt: u64,
 }
 
@@ -129,18 +132,19 @@ pub struct TenantView {
     pub output_tokens: Option<BucketView>,
 }
 
-/// The tokens of a pool that an incarnation held when it ended, which the ledger charged in full.
+/// The tokens that a node process had leased from a pool when it died. The ledger charged them in full, because their
+/// actual usage is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// The incarnation that ended.
+    /// The node process that died.
     pub incarnation: Incarnation,
-    /// The epoch of the incarnation's last lease.
+    /// The epoch of the dead process's last lease.
     pub epoch: Epoch,
     /// The name of the pool.
     pub pool: Arc<str>,
-    /// The tokens that the incarnation had reported as spent under that lease.
+    /// The tokens that the dead process had reported as spent during its last lease.
     pub spent: u64,
-    /// The tokens that the incarnation held in addition to `spent`.
+    /// The leased tokens that the dead process had not reported as spent or returned. These were charged in full.
     pub outstanding: u64,
 }
 
@@ -170,8 +174,8 @@ impl State {
         self.pools.iter().map(|(&id, pool)| pool_view(id, pool, now, self.active_rules())).collect()
     }
 
-    /// Returns up to `max_pools` pools with IDs above `after` as of `now`, each with the number of permits that `node`
-    /// holds.
+    /// Returns a page of up to `max_pools` pools with IDs above `after`, as of `now`. Each pool comes with the number
+    /// of its concurrency permits that `node` holds.
     ///
     /// The result is paginated because a reader blocks log entries from being applied.
     pub fn pools_after(
@@ -200,8 +204,8 @@ impl State {
         Some(pool_view(id, self.pools.get(&id)?, now, self.active_rules()))
     }
 
-    /// Returns the nodes with a valid lease that might hold a slice of a tenant's quotas. Such a slice is a reservation
-    /// that takes no pool units.
+    /// Returns the nodes that might have borrowed part of `scope`'s quotas for admitting requests locally. A node
+    /// qualifies if its lease is valid and it has a reservation for `scope` that takes nothing from a pool.
     pub(crate) fn holders(&self, scope: Scope) -> impl Iterator<Item = NodeId> {
         let is_slice = move |open: &Reservation| {
             !open.attached && open.amounts == Amounts::default() && open.tenants.iter().any(|hold| hold.scope == scope)
@@ -210,7 +214,8 @@ impl State {
         leased.filter(move |(_, row)| row.open.values().any(|open| is_slice(open))).map(|(&node, _)| node)
     }
 
-    /// Returns the nodes with a lease that hold permits of each of these scopes, for requests or in slices.
+    /// Returns, for each of `scopes`, the nodes that hold its concurrency permits, either for running requests or for
+    /// local admission. Nodes whose lease has expired are omitted.
     pub(crate) fn permit_holders(&self, scopes: BTreeSet<Scope>) -> BTreeMap<Scope, BTreeSet<NodeId>> {
         let mut holders: BTreeMap<Scope, BTreeSet<NodeId>> = BTreeMap::new();
         let leased = self.nodes.iter().filter(|(_, row)| !scopes.is_empty() && self.stamp.0 < row.renewed.0 + LEASE_US);
@@ -223,16 +228,16 @@ impl State {
         holders
     }
 
-    /// Returns the reservations of a node's earlier incarnations that were charged in full and can still be corrected.
-    /// Each item contains the incarnation, the sequence number and the charge.
+    /// Returns the reservations of a node's dead processes that were charged in full and can still be corrected to
+    /// their actual usage. Each item is `(incarnation, sequence number, charged amount)`.
     pub fn correctable_charges(&self, node: NodeId) -> Vec<(Incarnation, u64, Spend)> {
         let charged = self.charged.iter().filter(|((owner, ..), _)| *owner == node);
         let spend = |charges: &[ChargedQuota]| charges.first().map(|charge| charge.spend).unwrap_or_default();
         charged.map(|(&(_, incarnation, seq), charges)| (incarnation, seq, spend(charges))).collect()
     }
 
-    /// Returns the tokens that a node's earlier incarnations held when they ended. The list is cleared by the current
-    /// incarnation's first report.
+    /// Returns the leased tokens that were charged in full when earlier processes of `node` died. The list is cleared
+    /// by the first report from the node's current process.
     pub fn losses(&self, node: NodeId) -> Vec<Loss> {
         let losses = self.nodes.get(&node).map_or(&[][..], |row| &row.losses);
         let losses = losses.iter().filter_map(|&(incarnation, burned)| {
@@ -271,7 +276,8 @@ impl State {
             .collect()
     }
 
-    /// Returns the usage of every quota that has ever been limited, in both open windows. Sessions are excluded.
+    /// Returns the usage of all quotas in their current and previous windows, including quotas whose limit has been
+    /// removed. Sessions are excluded.
     pub fn quota_totals(&self) -> Vec<QuotaTotal> {
         let mut totals = Vec::new();
         for (&scope, tenant) in self.tenants.iter().filter(|(_, tenant)| tenant.session.is_none()) {
@@ -328,7 +334,8 @@ impl State {
         self.limits_version
     }
 
-    /// Returns the finalized cluster level. Builds of this level or higher can read everything that the cluster writes.
+    /// Returns the cluster's finalized feature level, which is at least 1. Builds that support this level or higher can
+    /// read everything that the cluster writes.
     pub fn level(&self) -> u32 {
         self.level.max(1)
     }
@@ -343,8 +350,8 @@ impl State {
         self.models
     }
 
-    /// Returns the tenant limit that would reject a request at `now` and the time to retry, taking the `queued` amounts
-    /// into account. Returns `None` if the request fits.
+    /// Checks whether a request for `amounts` fits within a tenant's limits at `now`, in addition to the `queued`
+    /// amounts. Returns `None` if it fits, and otherwise the limit that would be exceeded and when to retry.
     pub fn rejecting_limit(
         &self,
         limits: &TenantLimits,
@@ -387,14 +394,15 @@ impl State {
         due.filter(|&(&node, row)| self.holds_units(node, row)).map(|(&node, row)| row.lease_id(node))
     }
 
-    /// Returns the next time at which a lease expires unless it is renewed, or at which a lost permit is released.
+    /// Returns the earliest time at which a lease will expire unless it is renewed, or at which the concurrency permits
+    /// of a dead or unresponsive node will be released.
     pub(crate) fn next_expiry(&self) -> Option<Stamp> {
         let local_pool = self.nodes.iter().filter(|&(&node, row)| self.holds_units(node, row));
         let leases = local_pool.map(|(_, row)| Stamp(row.renewed.0 + LEASE_US));
         leases.chain(self.lost_permit_deadlines()).min()
     }
 
-    /// Returns whether any permits of lost incarnations are due for release at `now`.
+    /// Returns whether any concurrency permits held by dead or unresponsive nodes are due for release at `now`.
     pub(crate) fn has_lost_permits_due(&self, now: Stamp) -> bool {
         self.lost_permit_deadlines().any(|due| due <= now)
     }
@@ -418,8 +426,8 @@ impl State {
         pools.chain(tenants).chain(unresponsive).chain(slices)
     }
 
-    /// Returns whether a node holds units that would be burned, or permits that would become unsettled, if its lease
-    /// ended.
+    /// Returns whether the node holds any capacity that the end of its lease would affect: unspent rate limit units,
+    /// which would be forfeited, or concurrency permits, which it would have to report again.
     pub(crate) fn holds_units(&self, node: NodeId, row: &NodeRow) -> bool {
         let is_lent = |slice: LentSlice| slice.is_leased || (slice.permits > 0 && !row.is_silent);
         let is_held = |open: &Reservation| open.attached || open.slice.is_some_and(is_lent);
@@ -431,7 +439,8 @@ impl State {
         self.nodes.get(&NodeId(node)).is_some_and(|row| row.open.contains_key(&seq))
     }
 
-    /// Returns the total outstanding units across all resources. The total is zero once all activity has stopped.
+    /// Returns the sum of everything that is still leased or reserved: rate limit units, concurrency permits, quota and
+    /// replica placements. The sum is zero once all activity has stopped.
     pub fn outstanding(&self) -> u64 {
         let out = |buckets: ByRate<Option<&Bucket>>| {
             buckets.into_iter().flatten().map(|bucket| bucket.outstanding).sum::<u64>()
@@ -450,7 +459,8 @@ impl State {
         pools.sum::<u64>() + tenants.sum::<u64>() + self.replicas.placed.len() as u64
     }
 
-    /// Returns a description of the first violation of L1 or L5 in any pool or tenant, if there is one.
+    /// Checks in all pools and tenants that no bucket exceeds its burst size (invariant L1) and that all units are
+    /// accounted for (invariant L5). Returns a description of the first violation, if any.
     pub fn invariant_violation(&self) -> Option<String> {
         for pool in self.pools.values() {
             if let Some(reason) = pool.invariant_violation(self.rules) {

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// The environment variable with the path of the settings file, which contains the four numbers of [`Clocks`].
+/// The environment variable with the path of the file that configures the simulated clocks. The file contains the four
+/// fields of [`Clocks`], separated by whitespace.
 ///
 /// Applied settings are written to a file in the same directory, with the same name and the extension `.heard`.
 const PATH_VARIABLE: &str = "GATEWAYD_CLOCKS";
@@ -18,7 +19,8 @@ const POLL_INTERVAL_US: u64 = 10_000;
 /// The offsets and drift of the simulated clocks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clocks {
-    /// The real boot-clock time at which the file was written.
+    /// The real boot-clock time at which the clock settings file was written, in microseconds. Drift accumulates from
+    /// this time.
     from_us: u64,
     /// The offset of the simulated boot clock at `from_us`.
     ahead_us: i64,

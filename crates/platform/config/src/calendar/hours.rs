@@ -50,7 +50,8 @@ impl Hours {
         self.intervals_around(wall_us).any(|(begin, end)| (begin..end).contains(&wall_us))
     }
 
-    /// Returns the next time at which the hours start or end, and whether it is a start.
+    /// Returns the next time after `wall_us` at which the schedule starts or ends, in microseconds since the Unix
+    /// epoch. The flag is `true` for a start and `false` for an end.
     pub fn next_boundary(&self, wall_us: u64) -> Option<(u64, bool)> {
         let edges = self.intervals_around(wall_us).flat_map(|(begin, end)| [begin, end]).filter(|edge| *edge > wall_us);
         // Nothing changes if one interval ends exactly when the next starts.
@@ -58,7 +59,8 @@ impl Hours {
         edges.filter(changes).min().map(|edge| (edge, self.contains(edge)))
     }
 
-    /// Returns the intervals that start between yesterday and eight days from today, as wall-clock times.
+    /// Returns the schedule's active periods that start between one day before `wall_us` and eight days after it, as
+    /// `(start, end)` in microseconds since the Unix epoch.
     fn intervals_around(&self, wall_us: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
         let at = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok()).unwrap_or_default();
         let today = at.to_zoned(self.zone.clone()).date();
@@ -72,8 +74,8 @@ impl Hours {
         })
     }
 
-    /// Returns the first occurrence of a local time. A time that a clock change skips maps to the instant of the
-    /// change.
+    /// Converts a local date and time to microseconds since the Unix epoch. If a daylight saving change repeats the
+    /// time, returns the first occurrence. If the change skips the time, returns the instant of the change.
     fn resolve_local_time(&self, date: Date, time: Time) -> Option<u64> {
         let ambiguous = self.zone.to_ambiguous_timestamp(date.to_datetime(time));
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });

@@ -3,11 +3,12 @@
 use crate::prices::{OPTIONAL_PRICES, Price, PriceUnit, Rate};
 use std::collections::BTreeMap;
 
-/// Models that the provider serves with another model, at that model's price.
+/// Pairs of `(requested model, serving model)`. The provider serves requests for the first model with the second model,
+/// and charges the second model's price.
 const REROUTED_MODELS: [(&str, &str); 2] =
     [("gemini/gemini-2.5-pro", "gemini/gemini-3.8-flash"), ("gemini/gemini-2.5-flash", "gemini/gemini-3.5-flash-lite")];
 
-/// Input and output prices, in nano-USD per thousand tokens.
+/// Token prices that override the catalog, as `(model, input price, output price)` in nano-USD per thousand tokens.
 const TOKEN_PRICES: [(&str, u64, u64); 4] = [
     ("cohere/embed-multilingual-light-v3.0", 100_000, 0),
     ("mistral/open-mistral-nemo", 150_000, 150_000),
@@ -15,7 +16,7 @@ const TOKEN_PRICES: [(&str, u64, u64); 4] = [
     ("mistral/voxtral-small-latest", 100_000, 400_000),
 ];
 
-/// The day on which Google's introductory prices end, and the models whose token prices double then.
+/// The date on which Google's introductory pricing ends, and the models whose token prices double on that date.
 const INTRODUCTORY_PRICING: (&str, [&str; 9]) = (
     "2027-01-01",
     [
@@ -31,7 +32,8 @@ const INTRODUCTORY_PRICING: (&str, [&str; 9]) = (
     ],
 );
 
-/// Corrects the prices of a catalog from `date`.
+/// Fixes known errors and omissions in the `prices` that were imported from LiteLLM's catalog. `date` is the catalog's
+/// date, which determines whether an announced price change is still in the future.
 pub(super) fn apply(prices: &mut BTreeMap<String, Price>, date: &str) {
     for (name, price) in prices.iter_mut() {
         // Imports keep the general media prices for earlier releases, which do not read this file.
@@ -58,7 +60,8 @@ pub(super) fn apply(prices: &mut BTreeMap<String, Price>, date: &str) {
     }
 }
 
-/// These fees are the same for all of a provider's models, and the catalog has them for only some.
+/// Sets the web search and file search fees of the model `name`. These fees are the same for all of a provider's
+/// models, but the catalog lists them for only some models.
 fn add_tool_fees(name: &str, price: &mut Price) {
     match name.split_once('/').unwrap_or_default() {
         ("openai", model) => {

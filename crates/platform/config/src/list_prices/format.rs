@@ -7,7 +7,7 @@ use crate::prices::{ImagePrice, OPTIONAL_PRICES, OptionalPrice, Price, PriceUnit
 use std::collections::{BTreeMap, HashMap};
 
 const RATE_NAMES: [&str; 5] = ["input", "output", "cached", "cache_write", "cache_write_1h"];
-/// The decimal places between USD per million and nano-USD per thousand.
+/// The power of ten that converts a price in USD per million tokens to nano-USD per thousand tokens.
 const PER_MILLION_DECIMALS: u8 = 6;
 const PER_UNIT_DECIMALS: u8 = 9;
 
@@ -65,7 +65,7 @@ fn parse_price(text: &str) -> Option<Price> {
     Some(Price { rates: rates.into(), images: images.into(), ..price? })
 }
 
-/// Returns the contents of the file.
+/// Formats `prices` as the contents of `prices.txt`, with `date` and `source` in its header.
 pub(super) fn write(prices: &BTreeMap<String, Price>, date: &str, source: &str) -> String {
     let mut groups: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
     for (name, price) in prices {

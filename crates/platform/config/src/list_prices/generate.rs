@@ -4,7 +4,8 @@ use super::{corrections, format};
 use crate::price_catalogue::{Catalogue, CatalogueError};
 use std::collections::BTreeMap;
 
-/// The prefixes in the file, and the beginnings of the catalog's provider names that belong to each.
+/// Pairs of a provider prefix in `prices.txt` and the start of a provider name in LiteLLM's catalog that maps to that
+/// prefix.
 const PROVIDERS: [(&str, &str); 14] = [
     ("openai", "openai"),
     ("openai", "text-completion-openai"),
@@ -22,7 +23,7 @@ const PROVIDERS: [(&str, &str); 14] = [
     ("groq", "groq"),
 ];
 
-/// Returns the contents of `prices.txt`.
+/// Generates the contents of `prices.txt`, the built-in price list, from the JSON text of LiteLLM's price catalog.
 ///
 /// # Errors
 /// Returns an error if the catalog cannot be parsed.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 type PriceField = fn(&mut Price) -> &mut Option<u64>;
 
-/// The catalog's field for each price of media tokens.
+/// Maps each catalog field for audio, image or video tokens to the `Price` field that stores it.
 const FIELDS: [(&str, PriceField); 8] = [
     ("input_cost_per_audio_token", |price| &mut price.audio_input_nano_usd_per_1k),
     ("output_cost_per_audio_token", |price| &mut price.audio_output_nano_usd_per_1k),
@@ -19,12 +19,13 @@ const FIELDS: [(&str, PriceField); 8] = [
     ("output_cost_per_video_token", |price| &mut price.video_output_nano_usd_per_1k),
 ];
 
-/// Returns whether a field is a media price, or its variant for a tier, which the gateway derives from the text prices.
+/// Returns whether the catalog field `name` is a supported media token price. Service tier variants of these fields
+/// also count, because the gateway derives those prices from the text prices.
 pub(super) fn is_read(name: &str) -> bool {
     FIELDS.iter().any(|(field, _)| name.starts_with(field))
 }
 
-/// Adds the prices of media tokens.
+/// Returns `price` with the audio, image and video token prices from the catalog entry `fields` added.
 pub(super) fn with_media(mut price: Price, fields: &Fields<'_>) -> Result<Price, String> {
     for (name, field) in FIELDS {
         *field(&mut price) = number(fields, name, PER_1K)?.filter(|price| *price > 0);
@@ -39,7 +40,7 @@ pub(super) fn with_media(mut price: Price, fields: &Fields<'_>) -> Result<Price,
     Ok(price)
 }
 
-/// An entry such as `azure/hd/1024-x-1792/dall-e-3`.
+/// A catalog entry that prices one size and quality of an image model, such as `azure/hd/1024-x-1792/dall-e-3`.
 #[derive(Debug)]
 pub(super) struct Variant {
     pub(super) key: String,
@@ -48,7 +49,8 @@ pub(super) struct Variant {
 }
 
 impl Variant {
-    /// Returns the model's name and the variant.
+    /// Splits a catalog key such as `azure/hd/1024-x-1792/dall-e-3` into the model name (`azure/dall-e-3`) and its size
+    /// and quality. Returns `None` if the key contains no image size.
     pub(super) fn parse(key: &str) -> Option<(String, Self)> {
         let mut parts: Vec<_> = key.split('/').collect();
         let index = parts.iter().position(|part| part.contains("-x-"))?;
@@ -62,7 +64,7 @@ impl Variant {
     }
 }
 
-/// Groups the variants among `keys` by model.
+/// Finds the catalog keys that price a specific image size and quality, and groups them by model name.
 pub(super) fn variants<'a>(keys: impl Iterator<Item = &'a String>) -> BTreeMap<String, Vec<Variant>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (model, variant) in keys.filter_map(|key| Variant::parse(key)) {
@@ -71,7 +73,8 @@ pub(super) fn variants<'a>(keys: impl Iterator<Item = &'a String>) -> BTreeMap<S
     all
 }
 
-/// Returns a price per image for each variant. Any other size or quality costs the highest of them.
+/// Builds an image model's price from its catalog entries for specific sizes and qualities. Any size or quality that is
+/// not listed costs the highest listed price. Returns `None` if the entries give no valid price.
 pub(super) fn price_by_size(variants: &[Variant], models: &Fields<'_>) -> Result<Option<Price>, String> {
     let mut images = Vec::new();
     for Variant { key, quality, size: (width, height) } in variants {

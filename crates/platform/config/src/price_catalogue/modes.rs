@@ -3,7 +3,8 @@
 use super::{Entry, Fields, NANO, PER_1K, media, number, read};
 use crate::prices::Price;
 
-/// Returns the price of a model in this mode, or `None` if it has no price that the gateway charges.
+/// Reads the price of a catalog entry for a model that is not priced like chat, such as an image, speech or rerank
+/// model, as given by `mode`. Returns `None` if the entry has no price that the gateway can charge.
 ///
 /// Some models list both a token price and an estimated price by time. The token price then takes precedence.
 pub(super) fn entry(mode: &str, fields: &Fields<'_>) -> Result<Option<Entry>, String> {

@@ -71,7 +71,8 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Selects all models that match a pattern, except for models that are served under their own name.
+    /// Selects the prices of all catalog models that match the pattern in `served`, except for the models in
+    /// `served_names`, which are configured separately. Returns whether any model matched.
     fn add_matching(
         &mut self,
         catalogue: &Catalogue<'_>,
@@ -109,8 +110,9 @@ impl Selection {
         Ok(found)
     }
 
-    /// Selects the price of the upstream model. With several upstreams, the highest price is used because a budget must
-    /// cover it. Targets in clouds and regions also get their own price.
+    /// Selects the catalog price for the model in `served`, and returns whether a price was found. If the model has
+    /// several upstreams, the highest price is used, because a budget must cover the worst case. Targets in a specific
+    /// cloud or region also get their own price.
     fn add_most_expensive(&mut self, catalogue: &Catalogue<'_>, served: &ServedModel) -> Result<bool, String> {
         let mut most_expensive: Option<Entry> = None;
         for upstream in &served.upstreams {

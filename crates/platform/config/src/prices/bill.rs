@@ -6,10 +6,13 @@ use dialects::chat::{CacheState, Item, ItemUnit, Modality, Usage};
 use dialects::endpoints::EndpointKind;
 use ledger::model::Spend;
 
-/// Costs are added up in this many parts of a nano-USD: token prices are per thousand, and two percentages can apply to them.
+/// The fixed-point scale for adding up costs without rounding. Token prices are per thousand tokens, and up to two
+/// percentages can apply to them, so the scale is 1,000 × 100 × 100.
 const PARTS_PER_NANO_USD: u128 = 1_000 * 100 * 100;
 
-/// The rates for items without a price under a budget. Except for text, none is below any built-in list price. docs/limits/pricing.md lists them.
+/// Deliberately high fallback prices, which are charged for unpriced usage when a request counts against a budget.
+/// Apart from the text prices, each is at least as high as every built-in list price. `docs/limits/pricing.md` lists
+/// them.
 pub(super) mod conservative {
     use dialects::chat::Modality;
 
@@ -21,7 +24,7 @@ pub(super) mod conservative {
     pub(in crate::prices) const ULTRAFAST_PERCENT: u64 = 600;
     pub(in crate::prices) const REGION_PERCENT: u64 = 110;
 
-    /// Returns nano-USD for a thousand input tokens.
+    /// Returns the fallback price of a thousand input tokens of `modality`, in nano-USD.
     pub(in crate::prices) fn input(modality: Modality) -> u64 {
         match modality {
             Modality::Audio => 44_000_000,
@@ -29,7 +32,7 @@ pub(super) mod conservative {
         }
     }
 
-    /// Returns nano-USD for a thousand output tokens.
+    /// Returns the fallback price of a thousand output tokens of `modality`, in nano-USD.
     pub(in crate::prices) fn output(modality: Modality) -> u64 {
         match modality {
             Modality::Text => 180_000_000,
@@ -42,11 +45,13 @@ pub(super) mod conservative {
 /// The properties of a request, other than its usage, that affect its cost.
 #[derive(Clone, Copy, Debug)]
 pub struct BillingTerms {
-    /// The provider's usual cost of short and long cache writes, in percent of the input price. It applies if the price omits them.
+    /// The provider's usual price of prompt cache writes in percent of the input price, as `[short-lived, long-lived]`.
+    /// It is used if the model's price list has no cache write prices.
     pub cache_write_percent: [u64; 2],
     /// The endpoint type, unless it is chat or embeddings.
     pub kind: Option<&'static EndpointKind>,
-    /// Whether items without a price cost the conservative rates. Otherwise, tokens cost the text price and the rest is free.
+    /// Whether usage without a price is charged at deliberately high fallback prices. If `false`, unpriced tokens cost
+    /// the same as text tokens, and other unpriced usage is free.
     pub is_conservative: bool,
 }
 
@@ -61,7 +66,8 @@ impl Default for BillingTerms {
 pub struct Charge {
     /// The cost, rounded up.
     pub nano_usd: u64,
-    /// Whether an item had no price, so that the provider's bill can differ.
+    /// Whether some of the usage had no known price, in which case the provider's actual bill can differ from
+    /// `nano_usd`.
     pub is_unpriced: bool,
 }
 
@@ -71,13 +77,16 @@ struct Tariff<'a> {
     terms: BillingTerms,
     /// The text prices for the request's tier and prompt length.
     rate: Rate,
-    /// The surcharge on tokens for the tier and the region, in hundredths of a percent.
+    /// The multiplier on token prices for the service tier and the region, in hundredths of a percent. 10,000 means no
+    /// surcharge.
     surcharge: u128,
-    /// Whether the price does not cover this endpoint type.
+    /// Whether the model has no price that applies to the request's endpoint type, e.g. only a per-image price for a
+    /// chat request.
     is_uncovered: bool,
 }
 
-/// A cost or a unit price, and whether the price list states it.
+/// A cost or a unit price, with a flag that is `true` if it comes from the model's price list and `false` if it is a
+/// fallback.
 type PricedValue<T> = (T, bool);
 
 impl Price {
@@ -129,19 +138,22 @@ impl Price {
         Charge { nano_usd: u64::try_from(parts.div_ceil(PARTS_PER_NANO_USD)).unwrap_or(u64::MAX), is_unpriced }
     }
 
-    /// Returns the amount that a chat with this usage counts against quotas.
+    /// Returns the tokens and the cost that a chat request with this usage counts against quotas. `cache_write_percent`
+    /// is the default price of short-lived and long-lived cache writes, in percent of the input price.
     pub fn charge(&self, usage: &Usage, cache_write_percent: [u64; 2]) -> Spend {
         let cost_nano_usd = self.bill(usage, BillingTerms { cache_write_percent, ..BillingTerms::default() }).nano_usd;
         Spend { tokens: usage.total(), cost_nano_usd, ..Spend::default() }
     }
 
-    /// Returns the amount that a chat with these text tokens counts against quotas.
+    /// Returns the tokens and the cost that a chat request with `prompt` input tokens and `completion` output tokens
+    /// counts against quotas.
     pub fn spend(&self, prompt: u64, completion: u64) -> Spend {
         self.charge(&Usage { prompt, completion, ..Usage::default() }, [100; 2])
     }
 
-    /// Returns the maximum cost of `usage`, whatever caching, region and tier the response reports. The ultrafast tier
-    /// and tiers without a price count only if `usage` requests them.
+    /// Returns an upper bound on the cost of `usage` in nano-USD, over all caching outcomes, regions and service tiers
+    /// that the provider might report. The ultrafast tier and unpriced tiers are considered only if `usage` specifies
+    /// them.
     pub fn max_cost(&self, usage: &Usage, terms: BillingTerms) -> u64 {
         if self.free {
             return 0;
@@ -161,7 +173,8 @@ impl Price {
 }
 
 impl Tariff<'_> {
-    /// Returns an item's cost in [`PARTS_PER_NANO_USD`].
+    /// Returns the cost of one usage item in units of `1 / PARTS_PER_NANO_USD` nano-USD, and whether the price came
+    /// from the model's price list.
     fn cost(&self, Item { unit, quantity, .. }: Item) -> PricedValue<u128> {
         let price = self.price;
         let quantity = u128::from(quantity);
@@ -263,7 +276,8 @@ fn hundredths(nano_usd: u64) -> u128 {
     u128::from(nano_usd) * 100
 }
 
-/// Scales `price` by `now / usual`. `now` and the result are in hundredths.
+/// Scales `price` by the ratio `now / usual`, so that a media price changes in proportion to the text price. `now` and
+/// the result are in hundredths of a nano-USD, and `price` and `usual` are in nano-USD.
 fn scale_price(price: u64, now: u128, usual: u64) -> u128 {
     u128::from(price).saturating_mul(now).checked_div(usual.into()).unwrap_or(hundredths(price))
 }

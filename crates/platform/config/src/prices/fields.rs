@@ -25,7 +25,7 @@ pub struct OptionalPrice {
     pub label: &'static str,
     /// The unit of its value.
     pub unit: PriceUnit,
-    /// Whether a price with this field needs no prices for text tokens.
+    /// Whether setting this field makes the model's text token prices optional.
     pub(super) replaces_text: bool,
     read: fn(&Price) -> Option<u64>,
     write: fn(&mut Price, Option<u64>),

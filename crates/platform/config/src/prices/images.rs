@@ -25,8 +25,9 @@ impl ImagePrice {
         ImageOptions::parse(size, quality)
     }
 
-    /// Returns the price of an image, and whether the request's options identify it. The most specific entry wins, then `flat`. An image that
-    /// cannot be identified costs the highest price that it could have.
+    /// Looks up the price of one image in nano-USD, using the most specific matching entry in `prices` and falling back
+    /// to `flat`. If the image's size and quality do not determine the price, returns the highest possible price, and
+    /// the flag is `false`.
     pub(super) fn find(prices: &[Self], flat: Option<u64>, image: ImageOptions) -> Option<(u64, bool)> {
         // These are the defaults of OpenAI's per-image models.
         let image = ImageOptions {

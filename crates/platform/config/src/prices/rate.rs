@@ -11,7 +11,7 @@ pub struct Rate {
     pub class: ServiceClass,
     /// The prompt length, in tokens, above which this rate applies.
     pub above_tokens: u64,
-    /// The input price. This and the following prices use the same unit as [`Price`](super::Price).
+    /// The price of a thousand input tokens, in nano-USD. The other prices in this struct use the same unit.
     pub input_nano_usd_per_1k: u64,
     /// The output price.
     pub output_nano_usd_per_1k: u64,
@@ -71,7 +71,8 @@ impl ServiceClass {
 }
 
 impl Rate {
-    /// Creates a rate from prices given in field order.
+    /// Creates a rate for a service tier and a prompt length threshold. `nano_usd_per_1k` is `[input, output, cached
+    /// input, cache write, one-hour cache write]`.
     pub fn new(class: ServiceClass, above_tokens: u64, nano_usd_per_1k: [u64; 5]) -> Self {
         let [input, output, cached, write, write_1h] = nano_usd_per_1k;
         Self {
@@ -85,7 +86,8 @@ impl Rate {
         }
     }
 
-    /// Returns the prices in field order.
+    /// Returns the prices as `[input, output, cached input, cache write, one-hour cache write]`, in nano-USD per
+    /// thousand tokens.
     pub(crate) fn prices(&self) -> [u64; 5] {
         [
             self.input_nano_usd_per_1k,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The number of lines from which the cost of the whole batch is estimated.
+/// The number of finished lines (requests) that are needed before the cost of the whole batch is estimated from them.
 pub const SAMPLE_LINES: u64 = 100;
 
 /// A batch of requests that run asynchronously.
@@ -21,9 +21,9 @@ pub struct Batch {
     pub key_id: Id,
     /// The API format through which the batch was created.
     pub dialect: Dialect,
-    /// The batch's session in the ledger, or `None` if scheduling is disabled.
+    /// The ID of the ledger session that tracks the batch's usage and budget, or `None` if scheduling is disabled.
     pub session: Option<Id>,
-    /// The model of the first line.
+    /// The model that the first request in the batch's input file specifies.
     pub model: String,
     /// The ID of the file that contains the lines.
     pub input_file: Id,
@@ -84,13 +84,13 @@ pub struct BatchParams {
     pub budget_nano_usd: Option<u64>,
     /// The maximum number of tokens that the client allows.
     pub tokens: Option<u64>,
-    /// The session to which the batch belongs.
+    /// The client's session under which the batch was created, if any. It is the parent of the batch's own session.
     pub parent_session: Option<String>,
     /// The retention period of the results.
     pub results_kept_us: u64,
 }
 
-/// The reason why a batch starts no more lines.
+/// The reason why a batch stopped before running all of its requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EndReason {
@@ -122,7 +122,7 @@ pub struct Worker {
     pub node: u64,
     /// An ID that identifies one run of the node's process.
     pub process: u64,
-    /// A heartbeat counter, incremented on each of the worker's turns.
+    /// A heartbeat counter, which is incremented each time the worker reports to the database.
     pub beat: u64,
 }
 
@@ -135,21 +135,22 @@ pub struct Forecast {
     pub likely: u64,
     /// The worst-case completion time.
     pub latest: u64,
-    /// The number of past weeks on which the forecast is based.
+    /// The number of weeks of usage history on which the forecast is based.
     pub weeks: u64,
 }
 
-/// The cost of the successful lines at one price.
+/// The input and output cost of a batch's successful lines, in nano-USD, calculated with either the regular prices or
+/// the provider's batch prices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Costs {
     /// The cost of the input.
     pub prompts: u64,
-    /// The cost of everything except the input.
+    /// The cost of the output and of any other charges that are not for input, in nano-USD.
     pub answers: u64,
 }
 
-/// The totals over lines that have a result.
+/// The counts, sizes, tokens and costs of a batch's finished lines. Each line is one request in the input file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Totals {
@@ -157,13 +158,13 @@ pub struct Totals {
     pub answered: u64,
     /// The number of failed lines.
     pub failed: u64,
-    /// The total size of the successful and failed lines.
+    /// The total size of the finished lines in the input file, whether they succeeded or failed, in bytes.
     pub bytes: u64,
-    /// The total size of the successful lines.
+    /// The total size of the successful lines in the input file, in bytes.
     pub answered_bytes: u64,
-    /// The number of lines that a provider's batch service completed.
+    /// The number of lines that were completed through a provider's batch API instead of by the gateway's own requests.
     pub served: u64,
-    /// The recorded cost.
+    /// The actual cost of the finished lines, in nano-USD.
     pub cost: u64,
     /// The number of input tokens.
     pub input_tokens: u64,
@@ -175,9 +176,9 @@ pub struct Totals {
     pub reasoning_tokens: u64,
     /// The total duration of the successful requests that the gateway ran itself.
     pub took_us: u64,
-    /// The cost of the successful lines if the gateway runs them itself.
+    /// What the successful lines would cost if the gateway sent them all as regular requests.
     pub here: Costs,
-    /// The cost of the successful lines at a provider's batch service.
+    /// What the successful lines would cost if they were all sent through the provider's batch API.
     pub at_service: Costs,
 }
 
@@ -219,24 +220,26 @@ pub struct Progress {
     pub totals: Totals,
     /// The workers that are processing the batch, by worker ID.
     pub workers: BTreeMap<u64, Worker>,
-    /// Whether the cost estimate has been checked against the batch's budgets, or no budget applies. Until then, only
-    /// the first lines run.
+    /// Whether the batch's estimated total cost has been checked against its budgets, or no budget applies. Until then,
+    /// only the sample of lines that the estimate needs is run.
     pub is_judged: bool,
     /// The reason why the batch is paused and starts no lines.
     pub paused: Option<String>,
     /// The predicted completion time.
     pub forecast: Option<Forecast>,
-    /// The target whose batch service receives the lines.
+    /// The name of the target whose provider batch API processes this batch's lines, if any.
     pub service: Option<String>,
-    /// The reason why the provider's batch service receives no more lines.
+    /// If the gateway has stopped sending this batch's lines to the provider's batch API, the reason why.
     pub service_ended: Option<String>,
-    /// Whether the lines that are still at the provider's batch service are being recalled because time is running out.
+    /// Whether the gateway is taking back the unfinished lines from the provider's batch API, because the batch's
+    /// completion window is about to end.
     pub is_recalled: bool,
     /// The reason why the batch starts no more lines, and the time at which it stopped.
     pub ending: Option<(EndReason, u64)>,
     /// The errors that made the batch fail.
     pub problems: Vec<Problem>,
-    /// The time since which no lines are running.
+    /// The time at which the batch stopped expecting results and entered the `finalizing` status, in microseconds since
+    /// the Unix epoch.
     pub finalizing_at: Option<u64>,
     /// The time at which the results became available.
     pub ended_at: Option<u64>,
@@ -256,7 +259,8 @@ impl Progress {
         is_open
     }
 
-    /// Returns the target whose batch service still receives lines.
+    /// Returns the name of the target whose provider batch API is processing this batch. Returns `None` if no batch API
+    /// is used or the gateway has stopped sending lines to it.
     pub fn service_in_use(&self) -> Option<&str> {
         self.service.as_deref().filter(|_| self.service_ended.is_none())
     }
@@ -307,13 +311,15 @@ impl Batch {
         Some(u64::try_from(input_cost + output_cost).unwrap_or(u64::MAX))
     }
 
-    /// Returns the estimated total cost, once the sample lines have a result.
+    /// Returns the estimated total cost of the batch in nano-USD, or `None` until enough lines have finished to
+    /// extrapolate from.
     pub fn estimate(&self) -> Option<u64> {
         let rest = self.remaining_cost().filter(|_| self.has_sample())?;
         Some(self.progress.totals.cost.saturating_add(rest))
     }
 
-    /// Returns the gateway-specific fields that are reported in addition to the providers' standard fields.
+    /// Returns the gateway's extensions to the standard batch object as JSON, such as the cost, the cost estimate and
+    /// the completion forecast.
     pub fn details(&self) -> Value {
         let progress = &self.progress;
         let forecast = progress.forecast.map(|forecast| {

@@ -58,7 +58,7 @@ impl BatchStore {
         Box::pin(async move { Ok(self.fetch_all(dynamic_sql(text).bind(id).bind(owner).bind(now), read).await?.pop()) })
     }
 
-    /// Returns a page of the owner's files that have either of two purposes.
+    /// Returns a page of the owner's complete, unexpired files whose purpose is one of `purposes`.
     pub fn files(&self, owner: Id, purposes: [&str; 2], page: Page, now: u64) -> DbFuture<'_, Vec<File>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batch_files WHERE owner = $3 AND expires_at > $4 AND purpose IN ($5, $6) AND bytes IS NOT NULL AND"
@@ -84,7 +84,8 @@ impl BatchStore {
         self.execute(sql("UPDATE batch_files SET expires_at = 0 WHERE id = $1").bind(id))
     }
 
-    /// Returns some of the expired files that no open batch reads, each with its size if it was written completely.
+    /// Returns up to `PURGE_BATCH_SIZE` expired files that no unfinished batch uses as input, as `(file ID, size in
+    /// bytes)`. The size is `None` if the file was never completely written.
     pub fn files_to_purge(&self, now: u64) -> DbFuture<'_, Vec<(Id, Option<u64>)>> {
         let query = sql("SELECT id, bytes FROM batch_files WHERE purged_at IS NULL AND expires_at <= $1 \
                          AND id NOT IN (SELECT input_file FROM batches WHERE kept_until IS NULL) LIMIT $2");

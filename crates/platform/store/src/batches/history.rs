@@ -27,12 +27,14 @@ const BATCH_USAGE_SQL: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) A
     FROM usage_sessions AS q JOIN batches AS b ON b.session_id = q.session_id \
     WHERE b.model IN ({}) AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
 
-/// The number of model names that the queries have parameters for.
+/// The maximum number of names for one model that the usage queries can match. The SQL has exactly this many parameters
+/// for names.
 const MODEL_NAMES_MAX: usize = 8;
 
 impl BatchStore {
-    /// Returns the interactive usage of a model under its first eight names, by hour since the Unix epoch. Hours
-    /// without requests are omitted.
+    /// Returns a model's usage per hour, excluding batch requests, keyed by hours since the Unix epoch. `names` lists
+    /// the names under which the model is requested, of which at most `MODEL_NAMES_MAX` are used. Hours without
+    /// requests are omitted.
     pub fn interactive_usage<'a>(
         &'a self,
         names: &'a [String],

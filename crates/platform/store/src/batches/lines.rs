@@ -10,12 +10,13 @@ use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The number of lines that one statement inserts. `RESULTS_PER_UPDATE` is the same for results.
+/// The number of batch lines that one bulk `INSERT` statement writes. `RESULTS_PER_UPDATE` is the number of line
+/// results that one `UPDATE` statement writes.
 const LINES_PER_INSERT: usize = 500;
 const RESULTS_PER_UPDATE: usize = 16;
 
-/// The number of lines that one statement lists. `SENT_PER_UPDATE` is the same for the statement that runs between the admission
-/// of lines and their upstream requests.
+/// The number of line indexes in the `IN` list of one SQL statement. The statement that marks lines as sent uses the
+/// smaller `SENT_PER_UPDATE`, because it runs between the admission of lines and their upstream requests.
 const LINES_PER_QUERY: usize = 512;
 const SENT_PER_UPDATE: usize = 8;
 
@@ -23,7 +24,8 @@ const SENT_PER_UPDATE: usize = 8;
 const READ_LINES_MAX: u64 = 1_000;
 const READ_BYTES_MAX: u64 = 8 << 20;
 
-/// The time for which a batch keeps waiting for lines at a provider after its completion window has ended.
+/// How long a batch keeps waiting for results from a provider's batch API after the batch's completion window has
+/// ended, in microseconds.
 const REMOTE_GRACE_US: u64 = 2 * 3_600_000_000;
 
 /// A line of an input file, to be inserted with a new batch.
@@ -46,8 +48,8 @@ pub struct Line {
     pub offset: u64,
     /// The length of the line.
     pub bytes: u64,
-    /// The ID of the provider's batch that contains the line. It is empty if the provider returned no response for the
-    /// line.
+    /// The ID of the provider-side batch to which this line was submitted, or `None` if it was never submitted. An
+    /// empty string means that the provider returned no response for the line.
     pub remote_batch_id: Option<String>,
 }
 
@@ -62,12 +64,13 @@ pub struct LineResult {
     pub text: Vec<u8>,
 }
 
-/// The report that a worker submits each time it synchronizes with the database, which is called a turn.
+/// The progress report that a batch worker writes each time it synchronizes with the database. It delivers results,
+/// releases lines and claims new lines.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The ID of the worker.
     pub worker: u64,
-    /// The worker's identity, which is set on its first turn.
+    /// The node and process of a worker that is joining the batch. Set only in the worker's first report.
     pub joining_worker: Option<Worker>,
     /// The results of finished lines.
     pub results: Vec<LineResult>,
@@ -78,8 +81,8 @@ pub struct Report {
     /// A change to the paused state: `Some(Some(reason))` pauses the batch, `Some(None)` resumes it, and `None` changes
     /// nothing.
     pub paused: Option<Option<String>>,
-    /// All lines that the worker knows it holds, set after a turn with an unknown outcome. Any other lines assigned to
-    /// the worker are released.
+    /// The indexes of all lines that the worker knows it has claimed. Set only if the outcome of the worker's previous
+    /// report is unknown. Any other lines that the database has assigned to the worker are then released.
     pub held_lines: Option<BTreeSet<u64>>,
     /// The number of lines to claim.
     pub claim_count: u64,
@@ -94,7 +97,8 @@ pub struct Report {
 /// The response to a worker's report.
 #[derive(Clone, Debug)]
 pub struct WorkAssignment {
-    /// The current state of the batch. A worker that is missing from the batch's workers has been declared dead.
+    /// The current state of the batch. If the reporting worker is not in `batch.progress.workers`, it has been declared
+    /// dead.
     pub batch: Batch,
     /// The lines that the worker has claimed.
     pub claimed_lines: Vec<Line>,
@@ -118,7 +122,8 @@ pub enum StoredOutcome {
     Response(Vec<u8>),
     /// An error response.
     Error(Vec<u8>),
-    /// Two nodes died while an upstream request for the line was in flight.
+    /// The line was sent upstream twice, and both times the node died before the result was stored. The line is not
+    /// retried again.
     Lost,
     /// The line did not run.
     NotRun,
@@ -156,7 +161,8 @@ impl BatchStore {
         })
     }
 
-    /// Declares a worker dead, unless its heartbeat counter has advanced past `beat`.
+    /// Declares a worker dead and requeues its lines. Does nothing if the worker's heartbeat counter has changed from
+    /// `beat`, because the worker is then still alive.
     pub fn mark_worker_dead(&self, id: Id, worker: u64, beat: u64) -> DbFuture<'_, ()> {
         self.with_database(move |database| async move {
             let Some((mut tx, mut batch)) = lock(database, id).await? else { return Ok(()) };
@@ -167,7 +173,8 @@ impl BatchStore {
         })
     }
 
-    /// Marks lines as sent upstream, or clears the mark. Returns the lines that still belong to this worker.
+    /// Records whether `lines` have been sent upstream, according to `is_sent`. Returns the indexes of the lines that
+    /// `worker` still has claimed, which are the only lines that are updated.
     pub fn mark_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> DbFuture<'a, Vec<u64>> {
         const UPDATE: &str = "UPDATE batch_lines SET is_sent = $1 \
                               WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
@@ -274,7 +281,8 @@ async fn record_heartbeat(tx: &mut DbTransaction, batch: &mut Batch, report: &Re
     Ok(())
 }
 
-/// Requeues the lines of a dead worker, except for lines whose second attempt was lost with the worker.
+/// Removes a dead worker from the batch and requeues its lines. A line that has now been lost in flight twice is marked
+/// as failed instead.
 async fn requeue_lost_lines(tx: &mut DbTransaction, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
     let mark_lost = sql("UPDATE batch_lines SET state = 4 \
@@ -349,8 +357,9 @@ async fn release_lines(tx: &mut DbTransaction, id: Id, report: &Report) -> Resul
     Ok(())
 }
 
-/// Assigns the first pending lines to a worker. If the batch is ending, only lines at a provider are assigned, because
-/// their usage must still be recorded.
+/// Assigns the lowest-numbered pending lines to the reporting worker, and returns them. If the batch is ending, only
+/// lines that were already submitted to a provider's batch API are assigned, because their usage must still be
+/// recorded.
 async fn claim_lines(tx: &mut DbTransaction, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
     let (which, before) = match batch.progress.ending {
         None => ("", report.claim_before),
@@ -398,7 +407,8 @@ async fn is_finished(tx: &mut DbTransaction, batch: &Batch, now: u64) -> Result<
         && !(may_have_remote(batch, now) && tx.fetch_optional(remote.bind(batch.id)).await?.is_some()))
 }
 
-/// Builds a statement whose first [`LINES_PER_QUERY`] parameters are these lines.
+/// Builds a statement from `text`, replacing `{}` with a list of exactly [`LINES_PER_QUERY`] parameters. The line
+/// indexes in `lines` are repeated as needed to fill the list.
 fn query_for_lines(text: &'static str, lines: &[u64]) -> Query {
     sql_with_list(text, lines.iter().copied().cycle().take(LINES_PER_QUERY))
 }

@@ -36,19 +36,21 @@ struct StoredSizes {
 }
 
 impl Space {
-    /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
+    /// Returns how many bytes of its own stored responses the API key `owner` must evict to store a new response of
+    /// `size` bytes. Returns `None` if the response cannot fit.
     pub(super) fn bytes_to_free(&self, owner: Owner, size: u64, max_bytes: u64) -> Option<u64> {
         let sizes = self.sizes.lock();
         bytes_to_free(sizes.bytes_by_key.get(&owner).copied().unwrap_or(0), sizes.total, size, max_bytes)
     }
 
-    /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
+    /// Returns how many bytes must be evicted across all API keys before a response of `size` bytes is stored, so that
+    /// the part of `max_bytes` that is reserved for new keys stays free.
     pub(super) fn excess(&self, size: u64, max_bytes: u64) -> u64 {
         (self.sizes.lock().total + size).saturating_sub(max_bytes - reserve(max_bytes))
     }
 
-    /// Records a size change for a response created at `created_wall_us`. Returns whether this is the first unwritten
-    /// change.
+    /// Adds `bytes`, which can be negative, to the space used by `owner`, for a response created at `created_wall_us`.
+    /// Returns `true` if no other changes were waiting to be written, in which case the caller must schedule a flush.
     pub(super) fn record_change(&self, owner: Owner, created_wall_us: u64, bytes: i64) -> bool {
         let mut sizes = self.sizes.lock();
         let is_first = sizes.unwritten.is_empty();

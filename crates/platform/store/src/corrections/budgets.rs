@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 
 pub(super) const KINDS: [ScopeKind; 3] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team];
 
-/// One window of one budget.
+/// Identifies one budget of a key, user or team in one time window, such as a team's budget for a particular month.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BudgetWindow {
     /// The key, user or team that owns the budget.
@@ -17,7 +17,7 @@ pub struct BudgetWindow {
     pub scope: Scope,
     /// The type of budget.
     pub kind: QuotaKind,
-    /// The number of the window.
+    /// The index of the budget's time window, e.g. days since 1970 for a daily budget.
     pub window: u64,
 }
 
@@ -45,8 +45,9 @@ impl<'a> Budgets<'a> {
         Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == budget.scope))
     }
 
-    /// Returns the budget windows that a request counted against and that are still open at `now`. `names` are the
-    /// names of the request's model.
+    /// Returns the budget windows that the request `call` counted against and that can still be corrected at `now`,
+    /// meaning the current and the previous window. `names` are the names of the request's model, which are matched
+    /// against per-model budgets.
     pub(super) async fn open_windows(
         &mut self,
         call: &Call,

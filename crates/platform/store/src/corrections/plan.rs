@@ -78,7 +78,8 @@ pub(super) struct Cost {
 pub(super) struct RepricedCall<'a> {
     pub(super) call: &'a Call,
     pub(super) cost: Cost,
-    /// If the request's month is closed, that month and the month in which the difference is recorded.
+    /// Set if the request's month is already closed, as `(request's month, current month)`. The cost difference is then
+    /// recorded in the current month.
     pub(super) carry_over: Option<(String, String)>,
 }
 

@@ -14,10 +14,11 @@ use gateway_config::prices::Price;
 use ledger::model::{CountedQuotas, Scope, Windows};
 use std::collections::BTreeMap;
 
-/// The number of requests per transaction, and of budget changes per log entry.
+/// The page size for price corrections: the number of requests that are repriced in one transaction, and the number of
+/// budget changes that are sent in one Raft log entry.
 const PAGE_SIZE: u64 = 256;
-/// The delays after its creation at which a correction rescans the last day. The rescans find requests that were still
-/// running and records from nodes that were unavailable.
+/// The times after a price correction's creation at which it scans the last day's usage records again, in microseconds.
+/// These scans find requests that were still running, and records from nodes that were unavailable.
 const RESCAN_DELAYS_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
 const DAY_US: u64 = 86_400_000_000;
 
@@ -32,7 +33,7 @@ pub struct Correction {
     pub model: String,
     /// The time from which the price applies.
     pub valid_from: u64,
-    /// The number of completed passes through the requests.
+    /// The number of times that the correction has finished scanning the usage records.
     pub passes: u64,
     /// The position of the last request that was processed.
     pub cursor: UsageCursor,
@@ -53,8 +54,8 @@ impl Correction {
         }
     }
 
-    /// Returns the model name, and the name without the target of `MODEL@TARGET`. Both are needed because Vertex AI
-    /// model names can contain an `@`.
+    /// Returns `[name, name without its @TARGET suffix]` for the corrected model. Both must be matched, because an `@`
+    /// can also be part of a Vertex AI model name.
     pub(super) fn names(&self) -> [&str; 2] {
         [&self.model, self.model.rsplit_once('@').map_or(&self.model, |(model, _)| model)]
     }
@@ -117,8 +118,8 @@ pub(super) async fn models(database: &Database) -> Result<Vec<String>, sqlx::Err
         .collect()
 }
 
-/// Returns the next page of requests that a correction may affect, excluding requests that this or a later correction
-/// has changed.
+/// Returns the next page of usage records that `correction` might reprice, up to the start time `until`. Records that
+/// this correction or a later one has already changed are skipped.
 pub(super) async fn page(
     database: &Database,
     correction: &Correction,
@@ -178,7 +179,8 @@ pub(super) async fn end_pass(database: &Database, correction: &Correction) -> Re
         .map(drop)
 }
 
-/// Writes the changes for one page and advances the correction to `next`.
+/// Writes one page of repriced requests and their effect on totals and budgets in a single transaction, and advances
+/// the correction's cursor to `next`.
 ///
 /// Returns `false` and writes nothing if a month was closed in the meantime, or if another node changed one of the
 /// requests.
@@ -235,7 +237,8 @@ fn values_cte(columns: &str, rows: usize) -> String {
     format!("WITH d ({columns}) AS (VALUES ({}))", (0..rows).map(row).collect::<Vec<_>>().join("), ("))
 }
 
-/// Marks requests as corrected. Returns whether each request still had the cost that was read earlier.
+/// Marks the usage records in `repriced` as corrected. Returns `false` if any record has changed since it was read, in
+/// which case the transaction must not be committed.
 async fn mark_corrected(
     tx: &mut DbTransaction,
     correction: &Correction,
@@ -258,8 +261,9 @@ async fn mark_corrected(
     Ok(tx.run(update.bind(correction.id).bind_all(values)).await? == repriced.len() as u64)
 }
 
-/// Returns the ID and insert statement of the record in the open month that carries the correction for all similar
-/// requests. The record starts with no cost.
+/// Builds the usage record that carries a price correction for a closed month into the current month, and returns its
+/// ID and `INSERT` statement. Requests with the same owners, model, provider, tag and months share one such record. Its
+/// cost starts at 0.
 fn adjustment_record(correction: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
     let group_key = serde_json::json!([correction.id, call.owners, call.model, call.provider, call.tag, months]);
     let id = format!("{CORRECTION_PREFIX}{}", hex::encode(&KeyHash::from_secret(&group_key.to_string()).0[..16]));
@@ -274,7 +278,8 @@ fn adjustment_record(correction: &Correction, call: &Call, months: &(String, Str
     (id, insert.bind(call.provider.as_str()).bind(call.tag.as_deref()).bind(wall_us()))
 }
 
-/// Applies the deltas to the usage records and to every total that includes them.
+/// Applies changes to usage records and to every total that includes them. `added` maps each request ID to `[cost to
+/// add, decrease in the request count, decrease in the count of incomplete records]`.
 async fn apply_deltas(tx: &mut DbTransaction, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
     const GROUP: &str = "(SELECT g.id FROM usage_groups AS g WHERE g.key_id = e.key_id AND g.model = e.model AND g.provider = e.provider \
                          AND g.tag = coalesce(e.tag, '') AND g.user_id = coalesce(e.user_id, $1) AND g.team_id = coalesce(e.team_id, $1))";
@@ -325,8 +330,8 @@ fn budget_change_query(budget: &BudgetWindow, delta: i64) -> Query {
         .bind(delta)
 }
 
-/// Removes and returns some of the budget changes queued for the ledger. They are removed before they are sent, so that
-/// no change counts twice.
+/// Removes a page of pending budget changes from the queue and returns them, each with the amount in nano-USD to add to
+/// the budget's spend. They are removed before they are sent to the ledger, so that no change is applied twice.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 /// The longest wait for a free or new connection.
 pub(super) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of one ping on an open connection: 20 round trips at the largest supported distance (100 ms).
+/// The timeout for one ping on an open connection. It allows for 20 round trips at the highest supported network
+/// latency (100 ms).
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that responded this recently is used without another ping, which saves a round trip.
 const RECENTLY_CHECKED: Duration = Duration::from_millis(500);
@@ -41,14 +42,16 @@ async fn is_alive(connection: &mut PgConnection) -> bool {
     timeout(PING_TIMEOUT, connection.ping()).await.is_ok_and(|result| result.is_ok())
 }
 
-/// Runs an operation that may open a connection to its end, even if the caller is canceled.
+/// Runs `operation` in a separate task, so that it completes even if the caller is canceled. Use it for operations that
+/// might open a connection, so that a half-opened connection is not discarded.
 pub(super) async fn run_detached<T: Send + 'static>(
     operation: impl Future<Output = Result<T, sqlx::Error>> + Send + 'static,
 ) -> Result<T, sqlx::Error> {
     tokio::spawn(operation).await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
 }
 
-/// The connection for probes. It stays open, so a probe takes exactly one round trip and never waits behind a query.
+/// A dedicated PostgreSQL connection for health checks. It stays open, so a check takes exactly one round trip and
+/// never waits behind a query.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProbeConnection {
     idle: Arc<Mutex<Option<OpenConnection>>>,
@@ -64,8 +67,8 @@ struct OpenConnection {
 }
 
 impl ProbeConnection {
-    /// Connects to the server that `pool` uses, unless the connection is open. A pool would keep retrying a server that
-    /// rejects connections.
+    /// Opens the health check connection to the server that `pool` uses, unless it is already open. It connects
+    /// directly, because a pool would keep retrying a server that rejects connections.
     pub(super) async fn open(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
         let opening = self.opening.clone().lock_owned().await;
         if self.idle.lock().is_some() {
@@ -86,7 +89,7 @@ impl ProbeConnection {
         .await
     }
 
-    /// Runs one query. If it fails or is canceled, the connection is closed.
+    /// Runs `SELECT 1` on the health check connection. If the query fails or is canceled, the connection is closed.
     pub(super) async fn ping(&self) -> Result<(), sqlx::Error> {
         let is_current = |opened: &OpenConnection| self.epoch.is_current_since(opened.started_us);
         let mut opened =

@@ -20,14 +20,17 @@ use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time that startup waits for the first connection to PostgreSQL, which takes under 1 s at the largest supported distance (100 ms).
-/// The connection keeps opening after that.
+/// The maximum time that startup waits for the first connection to PostgreSQL. Connecting takes under 1 s at the
+/// highest supported network latency (100 ms). After the timeout, the connection attempt continues in the background.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The maximum time that startup waits for the schema, in addition to the round trips below.
+/// The base time that startup waits for the schema to be checked or migrated. The time for `SCHEMA_CHECK_ROUND_TRIPS`
+/// or `MIGRATION_ROUND_TRIPS` round trips is added to it.
 const SCHEMA_WAIT: Duration = Duration::from_secs(5);
-/// The round trips needed to verify an up-to-date schema, including two new connections.
+/// The approximate number of database round trips needed to verify an up-to-date schema, including opening two
+/// connections. It is used to calculate the startup timeout.
 const SCHEMA_CHECK_ROUND_TRIPS: u32 = 40;
-/// The round trips needed to migrate an empty database, at about eight per step.
+/// The approximate number of database round trips needed to migrate an empty database, at about eight per migration. It
+/// is used to calculate the startup timeout.
 const MIGRATION_ROUND_TRIPS: u32 = 400;
 
 /// An error that prevents the use of a database. Messages never contain a password.
@@ -80,7 +83,8 @@ pub enum DatabaseError {
 /// The maximum number of concurrent key lookups.
 pub(crate) const KEY_QUERIES_MAX: usize = 3;
 
-/// A class of work with its own connection pool. Callers only compete for connections within the same lane.
+/// A class of database work that has its own connection pool, so that one class cannot use up the connections of
+/// another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// Key lookups.
@@ -270,13 +274,14 @@ impl Database {
         }
     }
 
-    /// Opens the connection for probes, unless it is open.
+    /// Opens the dedicated PostgreSQL connection for health checks, unless it is already open. Does nothing for SQLite.
     pub(crate) async fn connect(&self) -> Result<(), DatabaseError> {
         let Pools::Postgres([pool, ..], probes) = &self.pools else { return Ok(()) };
         probes.open(pool).await.map_err(|source| self.open_error(source))
     }
 
-    /// Makes one round trip on the connection for probes. Never opens a connection to PostgreSQL.
+    /// Checks that the database responds, with a single round trip. For PostgreSQL, this uses the health check
+    /// connection and fails if that connection is not open.
     pub(crate) async fn ping(&self) -> Result<(), DatabaseError> {
         let pinged = match &self.pools {
             Pools::Sqlite(..) => self.with_lane(Lane::Keys).run(super::sql::sql("SELECT 1")).await.map(drop),

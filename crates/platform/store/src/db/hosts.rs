@@ -13,12 +13,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// The interval between checks that the current server is still writable.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of one query on an open connection: 20 round trips at the largest supported distance (100 ms).
+/// The timeout for one query on an open connection. It allows for 20 round trips at the highest supported network
+/// latency (100 ms).
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time at which the server last changed or was lost. Connections opened before then are no longer used.
+/// The boot-clock time of the last PostgreSQL failover or lost connection, in microseconds. Connections that were
+/// opened before this time are no longer used.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerEpoch(Arc<AtomicU64>);
 
@@ -34,7 +36,7 @@ impl ServerEpoch {
         opened_us >= self.0.load(Ordering::Relaxed)
     }
 
-    /// Stops using the connections that exist now.
+    /// Marks all existing connections as outdated, so that they are closed instead of reused.
     pub(super) fn retire_connections(&self) {
         self.0.fetch_max(boot_us(), Ordering::Relaxed);
     }

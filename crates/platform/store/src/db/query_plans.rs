@@ -5,7 +5,8 @@ use super::sql::Query;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The tables that grow with use, including their one- and two-letter aliases in the view of keys.
+/// The tables whose size grows with use and which therefore must never be fully scanned. The one- and two-letter
+/// entries are table aliases in the SQL view of API keys.
 const GROWING_TABLES: [&str; 28] = [
     "api_keys",
     "audit_events",

@@ -109,8 +109,8 @@ fn migrator(steps: &[Step]) -> Migrator {
     schema
 }
 
-/// Builds a migration with the version, description and checksum that sqlx derives from the file. Databases have these
-/// values recorded.
+/// Builds a sqlx migration from an embedded file. The version, description and checksum must match what sqlx itself
+/// would derive from the file, because existing databases have recorded those values.
 fn migration((name, text): Step) -> Migration {
     let (version, about) = name.split_once('_').expect("a migration is named VERSION_ABOUT");
     let version = version.parse().expect("a migration's version is a number");

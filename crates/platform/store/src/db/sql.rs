@@ -48,7 +48,8 @@ pub fn sql_with_list<V: Into<Value>>(text: &'static str, values: impl IntoIterat
     dynamic_sql(text.replace("{}", &placeholders.join(", "))).bind_all(values)
 }
 
-/// Creates a statement with very many values, each used once and in order.
+/// Creates a statement with a large number of parameters, each used once and in order. `numbered` is the text with `$N`
+/// placeholders, and `unnumbered` is the same text with `?` placeholders.
 ///
 /// SQLite gets a separate text with `?` placeholders, because it searches all parameters for the name of each numbered
 /// parameter.
@@ -141,7 +142,8 @@ impl From<i64> for Value {
 }
 
 impl From<u64> for Value {
-    /// Converts an amount, saturating at the SQL maximum. Only a false report from an upstream can exceed that maximum.
+    /// Converts a `u64` to a SQL integer, saturating at `i64::MAX`. Only a bogus usage figure from a provider can be
+    /// that large.
     fn from(value: u64) -> Self {
         Self::Integer(Some(i64::try_from(value).unwrap_or(i64::MAX)))
     }

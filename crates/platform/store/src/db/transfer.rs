@@ -17,8 +17,9 @@ use base::clock::wall_us;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc;
 
-/// All tables except those that describe the database itself and those that migrations or triggers fill. A table only
-/// references tables before it.
+/// The tables that a database move copies in one transaction, in dependency order so that a table references only
+/// earlier tables. Tables that describe the database itself, or that migrations or triggers fill, are not copied. Usage
+/// records and rejections are copied separately.
 const TABLES: [&str; 39] = [
     "teams",
     "users",
@@ -65,18 +66,21 @@ const REJECTIONS: &str = "usage_rejections";
 
 /// The tables whose IDs the database generates.
 const AUTO_ID_TABLES: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
-/// The number of IDs reserved for rows that still arrive from the source while nodes already write to the destination.
+/// The gap to leave in the destination's ID sequences after a database move. Rows that are still being copied from the
+/// source then cannot collide with rows that nodes already write to the destination.
 const RESERVED_IDS: u64 = 100_000;
 
-/// The number of earlier audit IDs to rescan. An event gets its ID before it commits, so it can appear after events
-/// with higher IDs.
+/// How many audit event IDs before the last applied event are checked again on each sync. An event gets its ID before
+/// it commits, so it can become visible after events with higher IDs.
 const RESCAN_IDS: u64 = 1_000;
-/// The period to rescan for late rows in tables that are synchronized by timestamp.
+/// How far before the previous sync to look for new rows in tables that are synchronized by creation time, in
+/// microseconds. The overlap catches rows that committed late.
 const RESCAN_US: u64 = 60_000_000;
 
 const HOUR_US: u64 = 3_600_000_000;
 
-/// An error that stops a move. Copied rows are kept, and the next attempt resumes from there.
+/// An error that stops a move of all data from one database to another. Rows that were already copied are kept, and the
+/// next attempt resumes from there.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     /// The destination is already in use.
@@ -105,7 +109,7 @@ pub enum TransferError {
     Database(#[from] sqlx::Error),
 }
 
-/// The progress of a move.
+/// The progress of copying all data from one database to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The table that is being copied or verified.
@@ -128,14 +132,16 @@ pub struct CopySummary {
 /// The position up to which changes have been applied to the destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncCursor {
-    /// The ID of the last applied audit event. `seen` contains the recent IDs that have been applied.
+    /// The highest audit event ID that has been applied to the destination. Events can commit out of order, so `seen`
+    /// also records which recent IDs have been applied.
     last: u64,
     seen: BTreeSet<u64>,
-    /// The time up to which timestamped rows have been copied.
+    /// The wall-clock time of the last sync, in microseconds. Tables that are synchronized by creation time have been
+    /// copied up to this time.
     at_us: u64,
 }
 
-/// A move from one database to another.
+/// A move of all gateway data from one database to another, performed while nodes keep using the source.
 #[derive(Clone, Debug)]
 pub struct DatabaseTransfer {
     from: Database,
@@ -143,8 +149,8 @@ pub struct DatabaseTransfer {
 }
 
 impl DatabaseTransfer {
-    /// Checks that the move is possible and marks the destination as being filled. No node starts with the destination
-    /// until the copy is complete.
+    /// Starts a move by checking that the destination `to` is a different, unused database, and marking it as
+    /// incomplete. Nodes do not start with that database until the copy has finished.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -209,8 +215,8 @@ impl DatabaseTransfer {
         Ok(CopySummary { rows, cursor: SyncCursor { last, seen: BTreeSet::new(), at_us } })
     }
 
-    /// Applies the changes made since `cursor`, and returns their number. Rows with a newer version in the
-    /// destination are kept.
+    /// Copies the changes made in the source since `cursor` to the destination, and advances the cursor. Returns the
+    /// number of audit events that were applied. Rows that have a newer version in the destination are not overwritten.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -252,7 +258,8 @@ impl DatabaseTransfer {
         Ok(events.len())
     }
 
-    /// Copies usage records hour by hour, skipping hours that are already complete in the destination.
+    /// Copies usage records hour by hour, skipping hours that are already complete in the destination. Returns the
+    /// total number of usage records in the source.
     async fn copy_usage(
         &self,
         reading: &mut DbTransaction,
@@ -400,7 +407,8 @@ impl DatabaseTransfer {
         self.add_rows(from, to, "outbox", &format!("scope_id = {source_id}")).await
     }
 
-    /// Inserts the matching rows that the destination lacks.
+    /// Copies the rows of `table` that match the SQL `condition` from the source to the destination, skipping rows that
+    /// already exist there.
     async fn add_rows(
         &self,
         from: &mut DbTransaction,
@@ -412,7 +420,8 @@ impl DatabaseTransfer {
         self.write_rows(from, to, table, (&columns, condition), "ON CONFLICT DO NOTHING").await
     }
 
-    /// Inserts or updates the matching rows. `key` is the column that identifies a row.
+    /// Copies the rows of `table` that match the SQL `condition` from the source to the destination, overwriting
+    /// existing rows. `key` is the column that identifies a row.
     async fn upsert_rows(
         &self,
         from: &mut DbTransaction,
@@ -490,7 +499,8 @@ impl Database {
         id(self).await
     }
 
-    /// Returns whether a move into this database is in progress.
+    /// Returns whether data is still being copied into this database from another database, so that it is not ready for
+    /// use.
     ///
     /// # Errors
     /// Returns an error if the database rejects the operation or is unavailable.
@@ -500,7 +510,8 @@ impl Database {
     }
 }
 
-/// Formats an ID as a SQL blob literal. The ID must be hexadecimal, whatever the audit event contains.
+/// Formats a hexadecimal ID as a SQL blob literal for the database of `tx`. The ID is not escaped, so callers must
+/// verify that it is hexadecimal, even if it comes from an audit event.
 fn blob(tx: &DbTransaction, id: &str) -> String {
     match tx {
         DbTransaction::Sqlite(_) => format!("x'{id}'"),

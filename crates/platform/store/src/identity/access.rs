@@ -7,27 +7,29 @@ use std::collections::{BTreeSet, HashSet};
 /// A browser's console session. The console attaches it to the requests that it makes in the same process.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsoleSession {
-    /// The value that the cluster revokes when the user signs out.
+    /// The hash that identifies the session. The cluster revokes this hash when the user signs out.
     pub hash: KeyHash,
     /// The time at which the session's cookie expires, in microseconds of the wall clock.
     pub expires_at: u64,
 }
 
-/// A user's connections to teams and admins, which a team lead's change could affect.
+/// The teams and admin-created keys that a user has. They determine whether a team lead's change to the user would
+/// affect other teams or an admin's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserTies {
     /// The teams that the user belongs to or has an active key in.
     pub teams: BTreeSet<[u8; 16]>,
-    /// Whether the user has an active key that an admin or an earlier release created.
+    /// Whether the user has an active API key that was created by an admin, or by an earlier gateway release that did
+    /// not record the creator.
     pub has_admin_keys: bool,
 }
 
-/// A secret that an interactive sign-in received.
+/// The user and expiration time of a secret that was issued by an interactive sign-in.
 #[derive(Clone, Debug)]
 pub struct SignInSecret {
     /// The user who signed in.
     pub user: [u8; 16],
-    /// The user, as the author of audit events.
+    /// The signed-in user, in the form that audit events record as their actor.
     pub actor: Actor,
     /// The time at which the secret expires, in microseconds of the wall clock.
     pub expires_at: u64,
@@ -42,7 +44,7 @@ impl Identity {
         self.read(self.store().sign_in_secret(hash)).await
     }
 
-    /// Returns a user's connections to teams and admins.
+    /// Returns the teams that a user belongs to or has keys in, and whether the user has keys that an admin created.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -74,7 +76,8 @@ impl Identity {
         self.read(self.store().revoked_keys(user, profile)).await
     }
 
-    /// Returns the active keys of unknown origin that exceed their team's member models or member priority.
+    /// Returns the active API keys whose creator is unknown and that allow more models or a higher priority than their
+    /// team grants to its members.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -82,7 +85,8 @@ impl Identity {
         self.read(self.store().unknown_keys_exceeding_team()).await
     }
 
-    /// Returns the hashed origins of imported users or teams that were removed.
+    /// Returns the hashed external IDs (such as `litellm:ID`) of the imported users or teams that have since been
+    /// removed. `kind` selects users or teams.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -98,7 +102,7 @@ impl Identity {
         self.read(self.store().is_upgraded_install()).await
     }
 
-    /// Returns the IDs of the keys that hold a user's sign-ins and tokens.
+    /// Returns the IDs of the internal API keys that represent a user's sign-ins and identity provider tokens.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -117,7 +121,8 @@ impl Identity {
         Ok(())
     }
 
-    /// Cancels the device logins that a sign-in approved, and returns the hashes of the secrets that programs already received.
+    /// Cancels the device logins that were approved from the user's sign-in that expires at `ends_at`. Returns the
+    /// hashes of the secrets that were already issued to those devices, so that they can be revoked.
     ///
     /// # Errors
     /// See [`StoreError`].

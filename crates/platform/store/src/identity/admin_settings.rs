@@ -12,7 +12,9 @@ pub(super) const ALLOWED_IPS: &str = "allowed_ips";
 pub(super) const EXPIRY: &str = "expires_at";
 pub(super) const END_USERS: &str = "people_by";
 
-/// The restrictions by field name. A limit or an expiry has the highest value that a lead can set, and other fields have 1.
+/// The restrictions that an admin has set on a key or a user, which a team lead cannot loosen, by field name. For a
+/// limit or an expiration time, the value is the maximum that a team lead can set. For other fields, the value is 1,
+/// which means locked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdminSettings(BTreeMap<String, u64>);
 
@@ -29,7 +31,8 @@ pub(super) struct Restrictions {
 }
 
 impl AdminSettings {
-    /// Parses the stored form. A row from an earlier release has none, and its suspension counts as an admin's.
+    /// Parses the JSON in the `admin_settings` column. Rows written by an earlier release have no such value (`None`),
+    /// and if they are suspended, the suspension is treated as set by an admin.
     pub(super) fn decode(text: Option<&str>, is_suspended: bool) -> Result<Self, StoreError> {
         match text {
             Some(text) => {
@@ -39,7 +42,7 @@ impl AdminSettings {
         }
     }
 
-    /// Returns the stored form.
+    /// Serializes the restrictions as JSON for the `admin_settings` column.
     pub(super) fn encode(&self) -> String {
         serde_json::to_string(&self.0).expect("a map of numbers is valid JSON")
     }
@@ -54,7 +57,8 @@ impl AdminSettings {
         self.0.contains_key(SUSPENDED)
     }
 
-    /// Records the new values of the fields that an admin has set.
+    /// Records the restrictions in `new` that an admin has just set, so that a team lead cannot loosen them. `is_set`
+    /// returns whether the admin's change included the named field.
     pub(super) fn record(&mut self, new: &Restrictions, is_set: impl Fn(&str) -> bool) {
         self.record_limits("", &new.limits, &is_set);
         for (name, value) in [
@@ -68,7 +72,8 @@ impl AdminSettings {
         }
     }
 
-    /// Records limits. The prefix identifies a group of models, or is empty.
+    /// Records the limits in `new` that an admin has just set, as selected by `is_set`. For per-model quotas, `prefix`
+    /// identifies the group of models. Otherwise, it is empty.
     pub(super) fn record_limits(&mut self, prefix: &str, new: &Limits, is_set: impl Fn(&str) -> bool) {
         for row in &LIMITS {
             self.store(format!("{prefix}{}", row.name), row.get(new), is_set(row.name));
@@ -83,7 +88,7 @@ impl AdminSettings {
         }
     }
 
-    /// Rejects a lead's change that loosens a recorded restriction.
+    /// Returns an error if a team lead's change from `old` to `new` loosens a restriction that an admin has set.
     pub(super) fn check(&self, old: &Restrictions, new: &Restrictions) -> Result<(), StoreError> {
         self.check_limits("", &old.limits, &new.limits)?;
         let has = |name: &str| self.0.contains_key(name);
@@ -102,7 +107,8 @@ impl AdminSettings {
         Ok(())
     }
 
-    /// Rejects a lead's change that loosens a recorded limit. The prefix identifies a group of models, or is empty.
+    /// Returns an error if a team lead's change from `old` to `new` loosens a limit that an admin has set. For
+    /// per-model quotas, `prefix` identifies the group of models. Otherwise, it is empty.
     pub(super) fn check_limits(&self, prefix: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
         let has = |name: &str| self.0.contains_key(&format!("{prefix}{name}"));
         let becomes_soft =
@@ -126,7 +132,7 @@ impl AdminSettings {
         if new.time_zone != old.time_zone && has_quota() { Err(set_by_admin("time_zone")) } else { Ok(()) }
     }
 
-    /// Adds the limits that a recorded profile currently sets.
+    /// If an admin assigned the limits profile, treats each limit that `profile` currently sets as set by an admin too.
     pub(super) fn include_profile(&mut self, profile: &Limits) {
         if self.0.contains_key(PROFILE) {
             let limits = LIMITS.iter().filter(|row| row.get(profile) > 0);
@@ -134,7 +140,8 @@ impl AdminSettings {
         }
     }
 
-    /// Returns whether a value, where 0 means unlimited, grows beyond its recorded maximum.
+    /// Returns whether changing the setting `name` from `old` to `new` raises it above both its old value and the
+    /// maximum that an admin set. A value of 0 means unlimited.
     fn is_exceeded(&self, name: &str, old: u64, new: u64) -> bool {
         self.0.get(name).is_some_and(|max| new != old && (new == 0 || new > old.max(*max)))
     }

@@ -17,22 +17,28 @@ use tokio::sync::Notify;
 const DOWN_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between probes of a store that is up.
 const UP_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum time that a probe can take when no request is waiting: 20 round trips at the largest supported distance (100 ms).
+/// The maximum time that a health probe can take when no request is waiting for the store. It allows for 20 round trips
+/// at the highest supported network latency (100 ms).
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for which a connection is kept after its probe missed the deadline. A late response shows that the round trip has grown.
+/// How long to keep waiting for a probe's response after its deadline has passed, before the connection counts as dead.
+/// A late response is still useful, because it shows that the round-trip time has grown.
 const LATE_PROBE_MAX: Duration = Duration::from_secs(1);
-/// The round trips that are added to a store's minimum deadline. They cover jitter and, from 30 ms, a TCP retransmission.
+/// The number of measured round-trip times that are added to a store's minimum response deadline. This margin covers
+/// jitter and, if a round trip takes 30 ms or more, a TCP retransmission.
 const DEADLINE_ROUND_TRIPS: u32 = 8;
-/// The round trips that are added to the timeout of an operation: enough for a new connection and a transaction.
+/// The number of measured round-trip times that are added to the timeout of a store operation. This is enough to open a
+/// new connection and run a transaction.
 const OPERATION_ROUND_TRIPS: u32 = 30;
 /// The interval at which a long-running operation requests a probe of the store.
 const PROBE_REQUEST_INTERVAL: Duration = Duration::from_millis(50);
-/// The maximum time that one query can take, plus an allowance for distance, while the store responds to other queries.
-/// The query's connection may be dead.
+/// The timeout for one query while the store is still responding to other queries, in which case this query's
+/// connection is probably dead. An allowance for network latency is added to it.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of steps into which a deadline is divided.
+/// The number of short sleeps into which the wait for a store's response is divided. Sleeps that this process
+/// oversleeps can then be discounted, so that a local stall is not blamed on the store.
 const STEPS: u32 = 5;
-/// The maximum number of steps that a deadline can take when this process's timers fire late.
+/// The maximum total number of sleeps in one wait for a store's response, including the sleeps that are discounted
+/// because this process's timers fired late.
 const LATE_STEPS_MAX: u32 = 5 * STEPS;
 /// The amount by which a timer can fire late and still count as on time.
 const GRACE: Duration = Duration::from_millis(5);
@@ -55,7 +61,8 @@ pub(super) trait Probe {
 #[derive(Debug)]
 pub(super) struct Breaker {
     name: &'static str,
-    /// The time for which a store can be unresponsive, before the allowance for distance.
+    /// The base time for which the store can be unresponsive before it counts as down. An allowance for the measured
+    /// round-trip time is added to it.
     deadline_min: Duration,
     round_trip: RoundTrip,
     /// Whether the connection for probes is being opened. A lack of responses does not count against the store during
@@ -138,8 +145,8 @@ impl Breaker {
         Err(StoreDown { was_queried: true })
     }
 
-    /// Completes when the store has not responded for a whole deadline. Requests a probe in the meantime if
-    /// `is_urgent` is set.
+    /// Completes when the store has not responded to any query or probe for the length of its deadline. If `is_urgent`
+    /// is set, requests a probe while waiting.
     ///
     /// Steps in which this process itself was late do not count against the store, up to `LATE_STEPS_MAX` steps in
     /// total.
@@ -239,8 +246,8 @@ impl Breaker {
         Ok(())
     }
 
-    /// Trips the breaker when a probe is overdue, which happens sooner if a request is waiting. Completes when the
-    /// probe's connection counts as dead.
+    /// Waits for an in-flight probe to become overdue, then opens the circuit breaker, and completes when the probe's
+    /// connection counts as dead. The probe becomes overdue sooner if a request is waiting for the store (`is_urgent`).
     async fn ping_timeout(&self, is_urgent: bool) {
         if self.is_open() {
             return tokio::time::sleep(PROBE_TIMEOUT).await;
@@ -273,7 +280,8 @@ impl Breaker {
     }
 }
 
-/// Sleeps in several steps, so that the sleep is extended when this process's timers fire late.
+/// Sleeps for `time` in `steps` equal parts. If this process stalls, only one part elapses during the stall, so the
+/// stall does not use up the whole timeout.
 pub(super) async fn sleep_in_steps(time: Duration, steps: u32) {
     for _ in 0..steps {
         tokio::time::sleep(time / steps).await;

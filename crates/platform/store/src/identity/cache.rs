@@ -33,8 +33,8 @@ struct State {
 #[derive(Clone, Debug)]
 struct CachedKey {
     caller: Arc<Caller>,
-    /// The time at which the entry becomes stale and a store is queried again. The caller stays cached until a store
-    /// responds.
+    /// The boot-clock time at which the entry becomes stale, so that the next lookup queries a key store again. A stale
+    /// entry stays in the cache as a fallback until a store responds.
     fresh_until_boot_us: u64,
 }
 
@@ -52,7 +52,8 @@ pub(super) enum CacheVerdict {
     Evict,
 }
 
-/// The invalidation count at the time when a store query started.
+/// The cache's invalidation count at the start of a store query. If the count has changed when the query completes, the
+/// result might be outdated and is not cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CacheEpoch(u64);
 
@@ -83,7 +84,8 @@ impl Cache {
         None
     }
 
-    /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
+    /// Returns a cached caller even if the entry is stale, and marks the entry as fresh for one more second. Used while
+    /// the key stores are down. Returns `None` if any key was invalidated since `epoch`.
     pub(super) fn extend_stale(&self, key: &KeyHash, epoch: CacheEpoch) -> Option<Arc<Caller>> {
         let mut state = self.state.lock();
         if CacheEpoch(state.invalidations) != epoch {
@@ -167,7 +169,8 @@ impl Cache {
     }
 }
 
-/// One participant in a shared query for a key. If it is dropped during the query, another participant takes over.
+/// A handle to a key lookup that concurrent requests share, so that only one of them queries the store. If the handle
+/// that runs the query is dropped, another handle takes over.
 pub(super) struct SingleFlight<'a> {
     cache: &'a Cache,
     key: KeyHash,

@@ -43,19 +43,23 @@ pub struct Caller {
     ///
     /// Units: microseconds of the wall clock since the Unix epoch.
     pub expires_at: Option<u64>,
-    /// The versions of the key, user and team from which these limits were read.
+    /// The version numbers of the records from which the caller's limits were read, as `[key, user, team]`.
     pub versions: [u64; 3],
-    /// The maximum number of tokens per request. It is set only if the key is served under a strict allowance.
+    /// The maximum number of tokens per request. Set only if the key could not be verified during a key store outage
+    /// and is served under the strict `fail_open` limits.
     pub request_tokens_max: Option<u64>,
-    /// The degraded mode in which the caller is served, if any.
+    /// The name of the degraded mode that was used to authenticate the caller during a key store outage, e.g.
+    /// `identity_snapshot`. `None` in normal operation.
     pub degraded: Option<&'static str>,
     /// The pass that the caller bought, if the caller is a marketplace buyer.
     pub pass: Option<Arc<Pass>>,
-    /// Settings that only some callers have.
+    /// The caller's per-model quotas, region and IP restrictions, and user and team names, which only some callers
+    /// have.
     pub details: CallerDetails,
 }
 
-/// The restrictions whose effect depends on the individual request, and the names for error messages.
+/// The caller's restrictions that must be evaluated for each request, such as per-model quotas, regions and IP
+/// allow-lists. Also contains the user and team names for error messages.
 #[derive(Clone, Debug, Default)]
 pub struct CallerDetails {
     pub(super) user_name: Option<Arc<str>>,
@@ -66,7 +70,8 @@ pub struct CallerDetails {
     pub(super) regions: Option<Arc<[String]>>,
     /// The allow-lists of the key, its team and their profiles. A request must pass all of them.
     pub(super) allowed_ips: Vec<AllowedIps>,
-    /// The record from which the caller was built. It is kept if a request can specify a different end user or team.
+    /// The stored key record from which the caller was built. It is kept only if a request can select a different end
+    /// user or team, because the caller must then be rebuilt.
     pub(super) record: Option<Arc<Record>>,
 }
 
@@ -81,7 +86,8 @@ impl Caller {
         self.details.team_name.as_deref()
     }
 
-    /// Returns the limits that apply to a request for the model with these names.
+    /// Returns the limits that apply to a request: the caller's general limits, plus any per-model quotas that match
+    /// one of `names`, the names of the requested model.
     pub fn tenants_for(&self, names: &[&str]) -> Tenants {
         let groups =
             self.details.model_quotas.iter().filter(|(models, _)| names.iter().any(|name| models.allows(name)));

@@ -8,25 +8,27 @@ use super::record::Record;
 use super::scopes::Role;
 use ledger::model::Priority;
 
-/// The origin of a key's rights. The default describes a key from an earlier release, which has no additional limits.
+/// Records who created an API key and the resulting caps on its role, models and priority, so that the key cannot have
+/// more rights than its creator. The default value adds no caps, and applies to keys from earlier releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delegation {
     /// The role of the key's creator, if it is known.
     pub creator: Option<Role>,
     /// The strongest role that the key can act with.
     pub role_limit: Option<Role>,
-    /// Whether the key never takes its user's teams.
+    /// Whether the key's team is fixed, so that the key never inherits a team from its user.
     pub team_fixed: bool,
-    /// Whether the team's current member models limit the key's models.
+    /// Whether the key is restricted to the models that its team currently allows for members' keys.
     pub models_bounded: bool,
-    /// If set, the team's current member priority limits the key's priority. This value applies in a team that has none.
+    /// If set, the key's priority is capped at the priority that its team currently sets for members' keys. If the team
+    /// sets no such priority, this value is the cap.
     pub fallback_priority: Option<Priority>,
 }
 
 /// The current state of a key's user and team.
 #[derive(Clone, Debug)]
 pub(super) struct OwnerState {
-    /// The member settings of the key's team.
+    /// The settings that the key's team applies to its members' keys, such as the allowed models and the priority.
     pub(super) members: MemberKeys,
     /// Whether the key's team is its user's primary team.
     pub(super) is_primary_team: bool,
@@ -35,7 +37,8 @@ pub(super) struct OwnerState {
 }
 
 impl Delegation {
-    /// Returns the delegation of a key whose secret an actor with this role has received.
+    /// Returns these caps tightened for a key whose secret is given to a user with `role`, so that the user gains no
+    /// rights through the key. `default_priority` is the priority cap in teams that set none for members.
     #[must_use]
     pub fn restricted_to(self, role: Role, default_priority: Priority) -> Self {
         match role {
@@ -51,18 +54,21 @@ impl Delegation {
         }
     }
 
-    /// Returns the delegation with an additional limit on its role.
+    /// Returns a copy in which the key's role is capped at `role`, in addition to any existing cap.
     #[must_use]
     pub fn with_role_limit(self, role: Role) -> Self {
         Self { role_limit: Some(self.role_limit.map_or(role, |limit| limit.intersect(role))), ..self }
     }
 
-    /// Returns the most urgent priority that the key can use in a team with this member priority.
+    /// Returns the most urgent priority that the key can use. `member_priority` is the priority that the key's team
+    /// sets for members' keys, if any.
     pub fn priority_bound(self, member_priority: Option<Priority>) -> Priority {
         self.fallback_priority.map_or(Priority(0), |fallback| member_priority.unwrap_or(fallback))
     }
 
-    /// Reduces a record to the key's effective rights. Returns false if the key's user has lost the team that the key depends on.
+    /// Caps the role, priority and models in a key's `record` according to the current state of its user and team.
+    /// Returns `false` if the key must be rejected because its user no longer belongs to the team that the key depends
+    /// on.
     pub(super) fn apply(self, record: &mut Record, owner: &OwnerState, is_sign_in: bool) -> bool {
         // The lead role applies only to the team that the user currently leads.
         let leads_elsewhere = record.role == Some(Role::TeamLead) && !owner.is_primary_team;

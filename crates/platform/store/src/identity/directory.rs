@@ -21,7 +21,8 @@ use std::time::Duration;
 
 /// The retry interval for a revocation or an audit event that could not be written to the database.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum time that a change waits for its audit record. The measured distance to the database is added.
+/// The maximum time that an admin change waits for its audit event to be written. An allowance for the measured latency
+/// to the database is added.
 const AUDIT_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Identity {
@@ -156,7 +157,8 @@ impl Identity {
         found.map(|(hash, caller)| (caller, vec![hash])).ok_or(store_error)
     }
 
-    /// Writes a revocation that the ledger already has to the database, as soon as the database responds.
+    /// Starts a background job that revokes the key `id` in the database, retrying until the database responds. Use it
+    /// for a revocation that the ledger has already recorded.
     pub fn revoke_later(&self, id: [u8; 16], actor: Actor) {
         let job = Job::new("pending-revocations").uses_database();
         self.jobs().schedule(
@@ -187,8 +189,9 @@ impl Identity {
         self.write(self.store().create_owner(new, idempotency, actor)).await
     }
 
-    /// Creates all of these users if `should_commit` is set and none of them is rejected. Returns the errors of the
-    /// rejected users with their numbers.
+    /// Creates the users in `new` atomically. Nothing is written if any user is rejected, or if `should_commit` is
+    /// `false` (a dry run). Returns the error for each rejected user, with the number that was passed in with that
+    /// user.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -274,7 +277,8 @@ impl Identity {
         self.read(self.store().prices()).await
     }
 
-    /// Returns the setting of the built-in list prices.
+    /// Returns the stored setting that determines whether the built-in list prices apply to models without their own
+    /// price.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -320,8 +324,8 @@ impl Identity {
         self.write(self.store().set_price(model, price, from, actor)).await
     }
 
-    /// Sets a model's price and records `before` for rollback. If `corrects` is set, the price also applies
-    /// retroactively to requests since its start time. Returns the ID of that correction.
+    /// Sets a model's price, and records the previous price `before` for rollback. If `corrects` is set, the new price
+    /// is also applied retroactively to requests since its start time, and the ID of that correction is returned.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -449,8 +453,9 @@ impl Identity {
         .await
     }
 
-    /// Runs a write in the same way as [`Identity::read`]. If the database stops responding after the write has
-    /// started, the outcome is indeterminate.
+    /// Runs a write on the database, and fails without further waiting if the database is down. If the database stops
+    /// responding after the write has started, returns `StoreError::Indeterminate`, because the write might have been
+    /// committed.
     pub(super) async fn write<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,

@@ -119,7 +119,8 @@ impl Identity {
         self.read(self.store().keys_by_hash(hashes)).await
     }
 
-    /// Returns the external spend that has already been counted against a quota, as its period and amount.
+    /// Returns the spend from outside this gateway that has already been counted against the quota of `scope`, as
+    /// `(period, amount in nano-USD)`.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -127,7 +128,8 @@ impl Identity {
         self.read(self.store().external_spend(scope)).await
     }
 
-    /// Records the external spend that has been counted against a quota.
+    /// Records that `nano_usd` of spend from outside this gateway has been counted against the quota of `scope` in
+    /// `period`.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.
@@ -135,8 +137,9 @@ impl Identity {
         self.write(self.store().record_external_spend(scope, period, nano_usd)).await
     }
 
-    /// Creates and updates users, teams and keys from an external source, if `should_commit` is set and no entry is
-    /// rejected. Returns the errors of the rejected entries with their indexes.
+    /// Creates and updates users, teams and keys from an external source, atomically. Nothing is written if any entry
+    /// is rejected, or if `should_commit` is `false` (a dry run). Returns the index and the error of each rejected
+    /// entry.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.

@@ -33,12 +33,14 @@ pub struct FederatedIdentity {
     pub issuer: String,
     /// The subject's permanent identity at the issuer: `ISSUER SUBJECT`.
     pub id: String,
-    /// `ISSUER SUB`, if `id` is read from another claim. Earlier releases and configurations linked users by this value.
+    /// The subject's ID in the form `ISSUER SUB`, using the `sub` claim. Set only if `id` is read from a different
+    /// claim, so that users who were linked by `sub` under an earlier release or configuration can still be found.
     pub former_id: Option<String>,
     /// The token's `iat` claim, in seconds since 1970.
     #[serde(skip)]
     pub issued_at_s: Option<u64>,
-    /// Whether the claims come from an interactive sign-in, which makes them current.
+    /// Whether the claims come from an interactive sign-in. Such claims are always treated as up to date, whereas a
+    /// token's claims can be older than the stored ones.
     #[serde(skip)]
     pub is_interactive: bool,
     /// The display name.
@@ -47,9 +49,10 @@ pub struct FederatedIdentity {
     pub email: Option<String>,
     /// Whether the issuer verified the address, or the operator trusts the issuer's addresses.
     pub is_email_verified: bool,
-    /// Whether another issuer lists the address's domain.
+    /// Whether the domain of the email address is listed in the `domains` setting of a different issuer.
     pub is_other_issuers_domain: bool,
-    /// Whether the claims include any email address. A subject without an address is a program.
+    /// Whether the subject is a human user, which is assumed if the claims include an email address. A subject without
+    /// one is treated as a service.
     pub is_person: bool,
     /// Whether the issuer provides team memberships.
     pub names_teams: bool,
@@ -76,12 +79,15 @@ impl FederatedIdentity {
         KeyHash::from_secret(&format!("vouched {}", self.id))
     }
 
-    /// Returns the hash of [`FederatedIdentity::former_id`].
+    /// Returns the internal key hash that the subject had under [`FederatedIdentity::former_id`], if it has a former
+    /// ID.
     pub(super) fn former_hash(&self) -> Option<KeyHash> {
         self.former_id.as_ref().map(|id| KeyHash::from_secret(&format!("vouched {id}")))
     }
 
-    /// Compares the time of the claims with the time of the last change, in seconds. Claims without a time compare as equal.
+    /// Compares the time at which the claims were issued with `last_change_s`, the time of the last stored change in
+    /// seconds since the Unix epoch. `Greater` means that the claims are newer, which is always the case for an
+    /// interactive sign-in. Claims without an issue time compare as equal.
     pub(super) fn compare_time(&self, last_change_s: u64) -> Ordering {
         if self.is_interactive {
             return Ordering::Greater;
@@ -107,22 +113,24 @@ impl FederatedIdentity {
     }
 }
 
-/// The reason why valid claims give no access.
+/// The reason why a sign-in or token is rejected although the identity provider's claims are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignInRejection {
     /// No user matches, and the issuer cannot create one.
     Unknown,
     /// The subject's user was removed.
     Removed,
-    /// The subject is not linked, and has no usable email address.
+    /// The identity is not linked to a gateway user yet, and has no usable email address by which to find or create
+    /// one.
     NoEmail,
     /// The email address belongs to a user who is linked to another subject.
     AlreadyLinked,
     /// The email address belongs to a user, and the issuer has not verified it.
     UnverifiedEmail,
-    /// The email address belongs to a user whom this issuer cannot link.
+    /// The email address belongs to an existing user, but this issuer is not allowed to sign that user in, e.g. because
+    /// the address is outside the issuer's `domains`.
     OutsideDomains,
-    /// None of the groups is a team.
+    /// None of the user's groups at the identity provider matches a team on the gateway.
     NoTeam,
     /// The user is suspended.
     Suspended,
@@ -165,15 +173,19 @@ impl SignInRejection {
     }
 }
 
-/// The time for which a user's keys keep working after the user's last sign-in.
+/// The configured number of days for which a user's API keys keep working after the user's last sign-in. `None` selects
+/// the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyExpiry(pub Option<u64>);
 
 impl KeyExpiry {
-    /// The number of days on new installs.
+    /// The default number of days for which a user's API keys keep working after the last sign-in. It applies only to
+    /// new installations.
     pub const DEFAULT_DAYS: u64 = 30;
 
-    /// Returns the number of days, where 0 means that keys never expire. Without a setting, an upgraded install keeps its behavior.
+    /// Returns the number of days for which keys keep working after the last sign-in, where 0 means forever. If nothing
+    /// is configured, the default is 0 on upgraded installations, which preserves their behavior, and `DEFAULT_DAYS` on
+    /// new ones.
     pub fn days(self, is_upgraded_install: bool) -> u64 {
         self.0.unwrap_or(if is_upgraded_install { 0 } else { Self::DEFAULT_DAYS })
     }
@@ -210,7 +222,8 @@ pub(super) fn is_token(presented: &str) -> bool {
 }
 
 impl TokenCache {
-    /// Returns the hash of the internal key for a cached token.
+    /// Returns the hash of the internal API key that represents an already verified `token`. Returns `None` if the
+    /// token is not cached or its entry has expired, and an error if no token verifier is set.
     pub(super) fn key_hash(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
         if self.verifier.get().is_none() {
             return Some(Err(LookupError::Unknown));
@@ -297,8 +310,8 @@ impl Identity {
         self.write(self.store().allow_device(code, user, ends_at)).await
     }
 
-    /// Returns the secret for a device code and its expiration time, at most once. Returns `None` until a user has
-    /// authorized the device.
+    /// Returns the secret for a device login and its expiration time, once a user has approved the device `code`.
+    /// Returns `None` before the approval, and after the secret has been returned once.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the operation fails.

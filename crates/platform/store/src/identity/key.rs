@@ -58,7 +58,7 @@ pub struct NewKey {
     pub end_user_profile: String,
     /// The networks from which the key can be used.
     pub allowed_ips: AllowedIps,
-    /// The origin of the key's rights.
+    /// Who created the key, and the resulting caps on its role, models and priority.
     pub delegation: Delegation,
 }
 
@@ -210,7 +210,7 @@ pub struct KeyChange {
     pub end_user_profile: Option<String>,
     /// The networks from which the key can be used.
     pub allowed_ips: Option<AllowedIps>,
-    /// The origin of the key's rights.
+    /// The new record of who created the key and of the resulting caps on its role, models and priority.
     pub delegation: Option<Delegation>,
     /// The expected version of the key. The update is rejected as stale if the current version differs.
     pub version: Option<u64>,
@@ -253,7 +253,7 @@ impl KeyChange {
         }
     }
 
-    /// Returns whether the change sets this restriction.
+    /// Returns whether this update sets the field or limit called `name`.
     pub(super) fn sets(&self, name: &str) -> bool {
         match name {
             SUSPENDED => self.suspended.is_some(),
@@ -266,7 +266,8 @@ impl KeyChange {
     }
 }
 
-/// Returns the suspension time that results from a request to suspend or resume. An existing suspension keeps its time.
+/// Returns the new value of a `suspended_at` field. `suspend` is the requested change, if any, `now` is the field's
+/// current value, and `wall_us` is the current time. An existing suspension keeps its original time.
 pub(super) fn suspension_time(suspend: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
     match suspend {
         None => now,
@@ -282,7 +283,7 @@ pub struct Key {
     pub caller: Arc<Caller>,
     /// The key's limits as they were configured.
     pub limits: Limits,
-    /// The team that was set on the key itself.
+    /// The team that is assigned directly to the key, as opposed to inherited from the key's user.
     pub own_team: Option<[u8; 16]>,
     /// The name of the key's user.
     pub user_name: Option<String>,
@@ -306,7 +307,8 @@ pub struct Key {
     pub profile: Option<String>,
     /// The time at which the key was suspended. The key is rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// The time since which the key has been rejected, on its own account or because of its user or team.
+    /// The time since which the key has been unusable, whether because of the key itself or because of its user or
+    /// team. `None` if the key is not being rejected.
     pub rejected_since: Option<u64>,
     /// The source from which the key was imported.
     pub source: Option<Source>,
@@ -316,25 +318,25 @@ pub struct Key {
     pub model_quotas: Vec<ModelQuotas>,
     /// The key's own IP allow-list.
     pub allowed_ips: AllowedIps,
-    /// The origin of the key's rights.
+    /// Who created the key, and the resulting caps on its role, models and priority.
     pub delegation: Delegation,
     /// The restrictions that an admin set.
     pub admin_settings: AdminSettings,
-    /// The member models and member priority of the key's team.
+    /// The settings that the key's team applies to its members' keys, such as the allowed models and the priority.
     pub team_members: MemberKeys,
     /// Whether the key's user belongs to the key's team. True for a key without a user.
     pub owner_is_member: bool,
 }
 
 impl Key {
-    /// Returns the priority and the priority ceiling that apply in the key's current team.
+    /// Returns `[default priority, priority ceiling]` for the key, after applying any cap from its current team.
     pub fn effective_priorities(&self) -> [Priority; 2] {
         let bound = self.delegation.priority_bound(self.team_members.priority);
         [self.caller.priority.max(bound), self.caller.ceiling.max(bound)]
     }
 
-    /// Returns whether the key can use a model or a priority that its team's members cannot. `default_priority` applies in a team without
-    /// a member priority.
+    /// Returns whether the key allows a model or a priority that its team does not grant to members' keys.
+    /// `default_priority` is used as the members' priority if the team sets none.
     pub fn exceeds_team(&self, default_priority: Priority) -> bool {
         let allowed = ModelPatterns::new(&self.team_members.models);
         let has_more_models =
@@ -348,7 +350,8 @@ impl Key {
         self.own_team.is_some() || self.delegation.team_fixed
     }
 
-    /// Returns whether the key's secrets are the user's interactive sign-ins, not tokens or programs.
+    /// Returns whether this is the internal key that represents a user's interactive sign-ins, as opposed to issuer
+    /// tokens or device logins.
     pub fn is_interactive_sign_in(&self) -> bool {
         self.source.as_ref().is_some_and(|source| source.origin == "sign-in")
     }
@@ -370,7 +373,8 @@ pub struct Source {
     pub imported_json: String,
 }
 
-/// Returns an origin in the form that is kept for an anonymized user.
+/// Returns the hashed form of an external ID such as `litellm:ID`, which replaces the ID when a user is anonymized. An
+/// ID that is already hashed is returned unchanged.
 pub fn hashed_origin(origin: &str) -> String {
     const PREFIX: &str = "forgotten:";
     if origin.starts_with(PREFIX) {

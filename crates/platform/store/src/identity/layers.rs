@@ -26,7 +26,8 @@ use std::time::Duration;
 /// The degraded-mode marker on responses whose key was found in the snapshot while the stores were down.
 pub(super) const FROM_SNAPSHOT: &str = "identity_snapshot";
 
-/// The number of attempts for a batch of keys, as long as the database responds to other queries.
+/// The maximum number of attempts to look up a batch of keys in the database. A failed attempt is retried only while
+/// the database still responds to other queries.
 const ATTEMPTS_MAX: usize = 2;
 
 /// The ledger's view of revocations and limits. All methods return immediately from memory.
@@ -37,7 +38,8 @@ pub trait LedgerView: Send + Sync {
     /// Returns a tenant's limits if the ledger has a version newer than `version`.
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
 
-    /// Returns whether all nodes in the cluster can read the roles and keys that issuers create.
+    /// Returns whether the cluster's feature level allows single sign-on, meaning that every node can read the roles
+    /// and keys that sign-ins and issuer tokens create.
     fn supports_sign_in(&self) -> bool {
         true
     }
@@ -140,7 +142,8 @@ impl Layers {
         self.apply_ledger(hash, self.without_outdated_role(Arc::new(record.caller(Some(FROM_SNAPSHOT)))))
     }
 
-    /// Removes the role of a caller whose key or user has changed since it was read. The change can be a demotion or a suspension.
+    /// Downgrades a cached caller to the `GatewayUser` role if the ledger shows that its key or user has changed since
+    /// it was read. This is a precaution, because the change might be a demotion or a suspension.
     fn without_outdated_role(&self, caller: Arc<Caller>) -> Arc<Caller> {
         let has_role = caller.role.is_some_and(|role| role != Role::GatewayUser);
         if !has_role || self.are_current(&caller.versioned_scopes()[..2]) {
@@ -297,8 +300,8 @@ impl Layers {
 }
 
 impl Caller {
-    /// Returns the scopes of the key, user and team with the versions of their limits. The key's scope is repeated in
-    /// place of a missing user or team.
+    /// Returns `(scope, version of its limits)` for the key, the user and the team, in that order. If the key has no
+    /// user or no team, the key's own entry takes that place.
     fn versioned_scopes(&self) -> [(Scope, u64); 3] {
         let key = (Scope { kind: ScopeKind::Key, id: self.key_id }, self.versions[0]);
         let owner = |kind, id: Option<[u8; 16]>, version| id.map_or(key, |id| (Scope { kind, id }, version));

@@ -20,7 +20,8 @@ pub struct LimitRow {
     pub option: &'static str,
     /// The CLI help text for the limit.
     pub help: &'static str,
-    /// The unit shown after the value in lists. It is empty for limits that lists omit.
+    /// The unit that is shown after the limit's value in CLI listings, e.g. `req/s`. Empty for limits that are not
+    /// shown in listings.
     pub unit: &'static str,
 }
 
@@ -166,8 +167,8 @@ pub const LIMITS: [LimitRow; 28] = [
 /// The number of values in a stored record: one per limit, plus the bit set of soft quotas.
 pub(super) const VALUE_COUNT: usize = LIMITS.len() + 1;
 
-/// The index of the soft quota bit set among the stored values. It follows the limits that existed when soft quotas
-/// were introduced.
+/// The position of the soft quota bit set in a stored array of limit values. It is in the middle of the array, because
+/// newer limits were appended after it.
 pub(super) const SOFT_INDEX: usize = 10;
 
 const fn row(name: &'static str, column: &'static str, field: fn(&mut Limits) -> &mut u64) -> LimitRow {
@@ -211,13 +212,14 @@ impl LimitRow {
         self.name.ends_with("_nano_usd")
     }
 
-    /// Returns the name under which a monetary limit is accepted in dollars, or `None` for other limits.
+    /// Returns the name of the alternative field that takes this limit in dollars instead of nano-USD, e.g.
+    /// `budget_usd` for `budget_nano_usd`. Returns `None` for limits that are not monetary.
     pub fn usd_name(&self) -> Option<String> {
         self.name.strip_suffix("_nano_usd").map(|name| format!("{name}_usd"))
     }
 
-    /// Returns the kind of scheduled limit that covers this limit. Returns `None` for session limits, which are fixed
-    /// when a session starts.
+    /// Returns the kind of setting through which a schedule can override this limit. Returns `None` for session limits,
+    /// which are fixed when a session starts.
     pub fn timed_kind(&self) -> Option<TimedKind> {
         match self.name {
             "rps" | "rpm" | "burst_requests" => Some(TimedKind::Requests),

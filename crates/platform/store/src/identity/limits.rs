@@ -20,13 +20,15 @@ pub struct Limits {
     pub rps: u64,
     /// The maximum requests per minute.
     pub rpm: u64,
-    /// The maximum number of requests in a burst. The default is one second's worth and at least one request.
-    /// Per-minute rates also allow a burst for one page load.
+    /// The burst capacity of the request rate limit. The default is the number of requests allowed in one second, and
+    /// at least one. For per-minute limits, the default is raised to allow the few concurrent requests of one page
+    /// load.
     pub burst_requests: u64,
     /// The maximum tokens per minute.
     pub tpm: u64,
-    /// The maximum number of tokens in a burst. The default is one minute's worth, because requests never wait for
-    /// tenant limits and a smaller bucket would always reject ordinary requests.
+    /// The burst capacity of the token rate limit. The default is the full per-minute limit, because requests that
+    /// exceed a tenant's limits are rejected instead of queued, and a smaller bucket would always reject ordinary
+    /// requests.
     pub burst_tokens: u64,
     /// The maximum number of concurrent requests.
     pub concurrency: u64,
@@ -40,7 +42,8 @@ pub struct Limits {
     pub session_concurrency: u64,
     /// The maximum number of new sessions per day. 0 selects the default.
     pub sessions_per_day: u64,
-    /// The amount that a request reserves for hosted tools and file IDs in a session with a budget.
+    /// The amount to reserve from a session's budget for each request whose cost cannot be estimated in advance,
+    /// because it uses provider-hosted tools or file IDs.
     ///
     /// Units: billionths of a US dollar.
     pub session_reserve_nano_usd: u64,
@@ -48,7 +51,7 @@ pub struct Limits {
     pub input_tpm: u64,
     /// The maximum output tokens per minute.
     pub output_tpm: u64,
-    /// The value of each quota, indexed by quota number.
+    /// The limit of each quota, indexed by `QuotaKind::number`. 0 means that the quota is not set.
     pub quotas: [u64; QuotaKind::ALL.len()],
     /// The soft quotas, which only cause a warning. Requests that exceed them are still admitted.
     pub soft_quotas: SoftQuotas,
@@ -188,7 +191,8 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
 
-    /// Returns whether the change sets the limit with this name. A temporary increase does not count.
+    /// Returns whether this update sets the limit called `name`. Always returns `false` if the update is a temporary
+    /// quota increase.
     pub(super) fn sets(&self, name: &str) -> bool {
         !self.beyond_profile && self.get(name).is_some()
     }
@@ -197,7 +201,8 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).find(|(row, _)| row.name == name)?.1
     }
 
-    /// Returns the kinds of scheduled limits that correspond to the limits in this update.
+    /// Returns the kinds of schedulable settings that this update changes. Session limits are omitted, because
+    /// schedules cannot override them.
     pub fn timed_kinds(&self) -> BTreeSet<TimedKind> {
         let specified = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
         specified.filter_map(|(row, _)| row.timed_kind()).collect()

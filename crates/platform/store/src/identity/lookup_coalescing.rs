@@ -62,7 +62,8 @@ impl<Q: Send + 'static, A: Send + 'static> QueryBatcher<Q, A> {
         response.await.unwrap_or(Err(StoreDown { was_queried: true }))
     }
 
-    /// Enqueues a query. Returns a permit to run batches if one is available.
+    /// Enqueues a query with the channel for its response. If fewer than `KEY_QUERIES_MAX` batches are running, returns
+    /// a permit, and the caller must then run the queued batches.
     fn add(self: &Arc<Self>, query: Q, sender: oneshot::Sender<Result<A, StoreDown>>) -> Option<BatchPermit<Q, A>> {
         let mut state = self.state.lock();
         state.waiting.push_back((query, sender));
@@ -77,7 +78,8 @@ fn send_each<A>(senders: Vec<oneshot::Sender<A>>, responses: impl Iterator<Item 
     senders.into_iter().zip(responses).for_each(|(sender, response)| _ = sender.send(response));
 }
 
-/// A permit to run batches, one after another.
+/// A permit to take batches from the queue and run them, one after another. The number of permits limits how many
+/// batches run concurrently.
 struct BatchPermit<Q, A> {
     batcher: Arc<QueryBatcher<Q, A>>,
     is_released: bool,

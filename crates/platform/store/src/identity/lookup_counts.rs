@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The number of lookups by layer and result since startup, exported as `tokligence_token_lookup_total`.
+/// The counters of API key lookups since startup, by layer (memory, Redis, database or snapshot) and result. They are
+/// exported as `tokligence_token_lookup_total`.
 #[derive(Debug, Default)]
 pub struct LookupCounts {
     /// Lookups that were served from memory.
@@ -25,9 +26,10 @@ pub struct LookupCounts {
     pub snapshot_hit: AtomicU64,
     /// Lookups that fell back to the snapshot and did not find the key.
     pub snapshot_miss: AtomicU64,
-    /// Requests that were served under the strict allowance of `fail_open`.
+    /// Requests whose API key could not be verified and that were served with strict limits, because the mode is
+    /// `fail_open`.
     pub mode_open: AtomicU64,
-    /// Requests that were rejected under `fail_closed`.
+    /// Requests whose API key could not be verified and that were rejected, because the mode is `fail_closed`.
     pub mode_closed: AtomicU64,
     /// The number of snapshots taken.
     pub snapshot_refreshes: AtomicU64,

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The number of keys that each query of a refresh reads.
+/// The number of API keys that each database query reads during a snapshot refresh.
 const PAGE_SIZE: u64 = 2_000;
-/// The delay before a failed refresh is retried.
+/// The delay before a failed refresh of the API key snapshot is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The reason why a snapshot could not be taken.
@@ -85,7 +85,8 @@ impl Probe for RedisProbe<'_> {
     }
 }
 
-/// The store's latest change number at the start of each of the last two snapshots.
+/// The database's latest change number at the start of each of the last two snapshots, older first. A change can commit
+/// late and be missed by one snapshot, so a refresh is skipped only if both numbers are still current.
 type SnapshotWatermarks = [Option<u64>; 2];
 
 /// Starts refreshing the snapshot. The interval has jitter, so that nodes do not all read the keys at the same time.

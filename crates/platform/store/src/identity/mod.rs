@@ -91,22 +91,26 @@ use std::time::Duration;
 use store::Store;
 
 const REQUERIES_MAX: usize = 3;
-/// The time for which Redis can be unresponsive before it counts as down. The breaker adds an allowance for the measured round trip.
+/// The time for which Redis can be unresponsive before its circuit breaker opens. The breaker extends this timeout
+/// based on the measured round-trip time.
 const REDIS_TIMEOUT: Duration = Duration::from_millis(50);
-/// The time for which PostgreSQL can be unresponsive before it counts as down. The breaker adds an allowance for the
-/// measured round trip.
+/// The time for which PostgreSQL can be unresponsive before its circuit breaker opens. The breaker extends this timeout
+/// based on the measured round-trip time.
 const SQL_TIMEOUT: Duration = Duration::from_millis(150);
-/// The time for which the embedded database can be unresponsive. It is generous because there is no remote machine that
-/// could hang, only a disk that can be slow.
+/// The time for which SQLite can be unresponsive before its circuit breaker opens. The timeout is long because there is
+/// no remote machine that could hang, only a disk that can be slow.
 const SQLITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time that a lookup waits while the stores are still responding to other queries.
+/// The overall timeout of an API key lookup. It applies when the stores are slow but still respond to other queries, so
+/// that they do not count as down.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOKUP_STEPS: u32 = 20;
-/// The time for which a result from stale memory or the snapshot is cached before the stores are queried again.
+/// The cache TTL for a lookup result that no store confirmed, because it came from an expired cache entry or the
+/// snapshot. After this time, the stores are queried again.
 const STALE_TTL_US: u64 = 1_000_000;
 
-/// The tier of an unverified key under `fail_open`. The next constants limit such a key's tokens per request, its
-/// tokens per day, and the requests per second from its client's address.
+/// The tier for an API key that is served without verification because the stores are down and the mode is `fail_open`.
+/// The other `FAIL_OPEN_*` constants limit such a key's tokens per request, its tokens per day, and the requests per
+/// second from its client's IP address.
 const FAIL_OPEN_TIER: Tier = Tier::External;
 const FAIL_OPEN_REQUEST_TOKENS: u64 = 100;
 const FAIL_OPEN_DAY_TOKENS: u64 = 1_000;
@@ -125,7 +129,7 @@ pub enum LookupError {
     /// The key has expired.
     #[error("expired API key")]
     Expired,
-    /// The credential is a token that was rejected for the given reason.
+    /// The credential is a JWT that was rejected. The string gives the reason.
     #[error("the token was rejected: {0}")]
     Token(&'static str),
     /// No store responded, so the key could not be verified.
@@ -151,7 +155,8 @@ pub struct Options {
     pub cache_ttl: Duration,
     /// The maximum number of keys in the in-memory cache, which keeps the most recently used keys.
     pub keys_in_memory: usize,
-    /// The policy for keys that cannot be verified.
+    /// Whether API keys are rejected or served with strict limits when they cannot be verified because the stores are
+    /// down.
     pub mode: KeyMode,
     /// The job runner that monitors the stores.
     pub jobs: Jobs,
@@ -197,8 +202,8 @@ impl Identity {
         .await
     }
 
-    /// Opens all layers and starts the background jobs that maintain them. Redis and PostgreSQL may be down, in which
-    /// case they are used as soon as they respond.
+    /// Starts the service by opening the database, Redis and the key snapshot, and spawning their background jobs.
+    /// Redis and PostgreSQL may be down at startup, in which case they are used as soon as they respond.
     ///
     /// # Errors
     /// Returns a [`DatabaseError`] if the Redis URL is invalid or the database cannot be opened.
@@ -263,7 +268,8 @@ impl Identity {
         &self.inner.jobs
     }
 
-    /// Attaches the ledger, whose revocations and limits take precedence over every store from now on.
+    /// Connects key lookups to the ledger (the replicated cluster state). From now on, its revocations and limits take
+    /// precedence over the key records in every store.
     pub fn attach(&self, ledger: Arc<dyn LedgerView>) {
         // Attaching a second ledger would be a wiring mistake, so the first ledger is kept.
         let _ = self.inner.layers.ledger.set(ledger);
@@ -354,8 +360,8 @@ impl Identity {
         })
     }
 
-    /// Returns a restricted caller for a key that cannot be verified, or `None` under `fail_closed`. Counts the request
-    /// in the lookup metrics.
+    /// Returns a caller with strict limits for an API key that cannot be verified because the stores are down. Returns
+    /// `None` if the mode is `fail_closed`. Either outcome is counted in the lookup metrics.
     pub fn fail_open_caller(&self, presented: &str, client: Option<IpAddr>) -> Option<Arc<Caller>> {
         if self.inner.mode == KeyMode::FailClosed {
             LookupCounts::add(&self.counts().mode_closed);
@@ -399,8 +405,8 @@ impl Identity {
         }))
     }
 
-    /// Evicts a key from memory immediately. Results of store queries that started before this call are not cached
-    /// either.
+    /// Evicts a key from the in-memory cache immediately. Store queries that are already in flight will not cache their
+    /// results, so they cannot bring the key back.
     pub fn evict(&self, key: &KeyHash) {
         self.inner.cache.evict(key);
     }
@@ -426,8 +432,8 @@ impl Identity {
         self.inner.layers.sql_breaker.is_open()
     }
 
-    /// Extends the timeout of a database operation by enough measured round trips for a new connection and a
-    /// transaction.
+    /// Extends `timeout` to allow for the network latency to the database. It adds enough measured round trips to open
+    /// a connection and run a transaction.
     pub fn allow_for_distance(&self, timeout: Duration) -> Duration {
         self.inner.layers.sql_breaker.allow_for_distance(timeout)
     }
@@ -448,12 +454,14 @@ impl Identity {
         self.inner.layers.sql_breaker.while_up(work).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
-    /// Returns the policy for keys that cannot be verified.
+    /// Returns whether API keys that cannot be verified during a store outage are rejected or served with strict
+    /// limits.
     pub fn mode(&self) -> KeyMode {
         self.inner.mode
     }
 
-    /// Returns whether this node can serve at least some keys.
+    /// Returns whether this node can authenticate at least some API keys. That is the case if a store is up, the mode
+    /// is `fail_open`, or the cache or snapshot contains keys.
     pub fn can_serve(&self) -> bool {
         let known = || self.cached_count() > 0 || self.snapshot_size().0 > 0;
         !self.stores_are_down() || self.inner.mode == KeyMode::FailOpen || known()
@@ -470,8 +478,8 @@ impl Identity {
         Some(result)
     }
 
-    /// Queries the stores and caches the result. Repeats the query a limited number of times if a key was invalidated
-    /// in the meantime.
+    /// Looks up a key in the stores and caches the result. If any key is invalidated during the lookup, the result may
+    /// be stale, so the lookup is repeated a limited number of times.
     async fn query_stores(&self, hash: KeyHash) -> Lookup {
         let cache = &self.inner.cache;
         let layers = &self.inner.layers;
@@ -492,7 +500,8 @@ impl Identity {
     }
 }
 
-/// Derives an ID for a key or an address that is not in any store.
+/// Derives a stable ID by hashing an unverified API key or a client IP address, so that the fail-open limits can be
+/// tracked for it.
 fn derived_id(kind: &[u8], input: &[u8]) -> [u8; 16] {
     let digest =
         Sha256::new().chain_update(b"unchecked ").chain_update(kind).chain_update([0]).chain_update(input).finalize();

@@ -33,7 +33,7 @@ struct ModelQuota {
 }
 
 impl ModelQuotas {
-    /// Returns the scope of the ledger tenant that tracks this group's usage.
+    /// Returns the scope (ledger identifier) under which `owner`'s usage of this group of models is counted.
     pub fn scope(&self, owner: Scope) -> Scope {
         let digest = Sha256::digest(self.models.join("\n"));
         owner.for_models([digest[0], digest[1], digest[2]])
@@ -48,7 +48,8 @@ impl ModelQuotas {
         })
     }
 
-    /// Returns the group's limits in the ledger's form, with the owner's time zone and version.
+    /// Converts this model group's quotas to the `TenantLimits` that the ledger enforces, using the time zone and
+    /// version of `owner`.
     pub fn tenant(&self, owner: &TenantLimits) -> TenantLimits {
         TenantLimits { clock: owner.clock, ..self.limits().tenant(self.scope(owner.scope), owner.version) }
     }
@@ -58,14 +59,15 @@ impl ModelQuotas {
         ModelPatterns::new(&self.models)
     }
 
-    /// Returns the time since which requests have counted against one of the group's quotas.
+    /// Returns the time at which the quota `kind` was first set and began to count requests, in wall-clock
+    /// microseconds. Returns `None` if this model group has no such quota.
     pub fn counted_since(&self, kind: QuotaKind) -> Option<u64> {
         self.quotas.get(quota_name(kind)).map(|quota| quota.since)
     }
 }
 
-/// Updates the quotas of one of an owner's model groups, and removes the group if no quota remains. Returns the group's
-/// quotas before and after the update.
+/// Applies `update` to the quotas that `owner` has for the group `models`, and removes the group from `all` if no quota
+/// remains. Returns the group's quotas as `[before, after]`.
 pub(super) fn set(
     all: &mut Vec<ModelQuotas>,
     owner: Scope,
@@ -114,7 +116,7 @@ pub(super) fn set(
     Ok([old.limits(), limits])
 }
 
-/// Returns the model names in the form that identifies their group.
+/// Trims, sorts and deduplicates model names, so that equivalent lists identify the same model group.
 pub(super) fn normalize(models: &[String]) -> Vec<String> {
     let mut models: Vec<String> = models.iter().map(|model| model.trim().to_owned()).collect();
     models.sort_unstable();
@@ -122,12 +124,13 @@ pub(super) fn normalize(models: &[String]) -> Vec<String> {
     models
 }
 
-/// Encodes model groups for a column or a record. Returns `None` if there are no groups.
+/// Encodes per-model quotas as JSON for a database column or a cached key record. Returns `None` if the list is empty.
 pub(super) fn encode(all: &[ModelQuotas]) -> Option<String> {
     (!all.is_empty()).then(|| serde_json::to_string(all).expect("they are plain data"))
 }
 
-/// Decodes model groups from a column or a record. An empty string means no groups.
+/// Decodes per-model quotas from the JSON in a database column or a cached key record. Returns an empty list for an
+/// empty string, and `None` for invalid JSON.
 pub(super) fn decode(text: &str) -> Option<Vec<ModelQuotas>> {
     if text.is_empty() { Some(Vec::new()) } else { serde_json::from_str(text).ok() }
 }

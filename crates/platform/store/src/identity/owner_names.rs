@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("not zero");
 
-/// The most recently used names, each with the version of the user or team that had the name.
+/// An LRU cache of user and team names. Each name is stored with the version of the user or team at the time that the
+/// name was read.
 pub(super) struct OwnerNames(Mutex<LruCache<Scope, (u64, Arc<str>)>>);
 
 impl Default for OwnerNames {
@@ -24,7 +25,7 @@ impl Default for OwnerNames {
 }
 
 impl OwnerNames {
-    /// Stores the names in a record that was read from the database.
+    /// Caches the user name and team name of a key record that was read from the database.
     pub(super) fn remember(&self, record: &Record) {
         for (kind, owner) in [(ScopeKind::User, &record.user), (ScopeKind::Team, &record.team)] {
             if let Some(owner) = owner
@@ -35,8 +36,8 @@ impl OwnerNames {
         }
     }
 
-    /// Adds the known names to a decoded record. A name from another version is skipped, because the owner may have
-    /// been renamed.
+    /// Fills in the cached user and team names of a key record from Redis or the snapshot, which do not store names. A
+    /// name that was cached for a different version of the user or team is skipped, because it may have changed.
     pub(super) fn restore(&self, mut record: Record) -> Record {
         for (kind, owner) in [(ScopeKind::User, &mut record.user), (ScopeKind::Team, &mut record.team)] {
             let Some(owner) = owner else { continue };

@@ -68,7 +68,7 @@ pub struct Owner {
     pub role: Role,
     /// A user's team.
     pub team: Option<[u8; 16]>,
-    /// The name of a user's team.
+    /// The name of the team that the user belongs to.
     pub team_name: Option<String>,
     /// The limits that apply to all of the owner's keys combined.
     pub limits: Limits,
@@ -92,19 +92,20 @@ pub struct Owner {
     pub members: MemberKeys,
     /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub regions: Vec<String>,
-    /// The time until which a user's last sign-in counts, if sign-in is used.
+    /// The time at which the user's last SSO sign-in expires, after which the user's API keys stop working. `None` if
+    /// no such deadline applies.
     pub signed_in_until: Option<u64>,
     /// The owner's per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
     /// A team's IP allow-list.
     pub allowed_ips: AllowedIps,
-    /// The IP allow-list of a team's profile.
+    /// The IP allow-list that a team inherits from its profile.
     pub profile_allowed_ips: AllowedIps,
-    /// Whether a user is linked to a subject of an identity provider.
+    /// Whether the user is linked to an account at an SSO identity provider.
     pub is_linked: bool,
-    /// The role of the actor that entered a user's email address, if it is known.
+    /// The role of whoever set the user's email address, if it is known.
     pub email_set_by: Option<Role>,
-    /// The restrictions that an admin set on a user.
+    /// The limits and other restrictions that an admin set on the user. Team leads cannot loosen them.
     pub admin_settings: AdminSettings,
 }
 
@@ -148,7 +149,7 @@ pub struct OwnerChange {
     pub role: Option<Role>,
     /// A user's new team. `Some(None)` removes the team.
     pub team: Option<Option<[u8; 16]>>,
-    /// Whether a user whose team changes stays in the teams that an issuer assigned.
+    /// Whether the user keeps the additional team memberships that an identity provider assigned when `team` changes.
     pub keeps_teams: bool,
     /// The changes to the owner's limits.
     pub limits: LimitsChange,
@@ -156,7 +157,8 @@ pub struct OwnerChange {
     pub tag: Option<String>,
     /// The profile that provides the owner's limits. An empty string removes the profile.
     pub profile: Option<String>,
-    /// Whether the owner is suspended. Its keys are rejected until it is resumed.
+    /// `Some(true)` suspends the user or team, and `Some(false)` resumes it. Its API keys are rejected while it is
+    /// suspended.
     pub suspended: Option<bool>,
     /// The changes to a team's default settings for its members' keys.
     pub members: MemberKeysChange,
@@ -218,7 +220,7 @@ impl NewOwner {
 }
 
 impl Owner {
-    /// Returns the settings from which this owner could be created.
+    /// Returns the current settings of this user or team as a `NewOwner`.
     pub(super) fn as_new(&self) -> NewOwner {
         NewOwner {
             kind: self.scope.kind,
@@ -255,7 +257,8 @@ impl OwnerChange {
         }
     }
 
-    /// Returns whether the change sets this restriction.
+    /// Returns whether this update sets the restriction called `name`, which is the suspension, the profile or one of
+    /// the limits.
     pub(super) fn sets(&self, name: &str) -> bool {
         match name {
             SUSPENDED => self.suspended.is_some(),

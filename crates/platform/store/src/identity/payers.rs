@@ -21,11 +21,13 @@ use std::time::Duration;
 pub const TEAM_HEADER: &str = "x-tokligence-team";
 
 const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
-/// The maximum length of a name in a request, which equals the maximum length of an email address.
+/// The maximum length of the end-user or team name that a request specifies. It equals the maximum length of an email
+/// address.
 const NAME_BYTES_MAX: usize = 254;
-/// The maximum time that a request waits for the database. The measured distance to the database is added.
+/// The timeout for loading a request's end user or team from the database. It is extended based on the measured
+/// round-trip time.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for which a missing or failed result is cached.
+/// The cache TTL for a lookup of an end user or team that found nothing or failed.
 const NEGATIVE_TTL_US: u64 = 1_000_000;
 
 /// The reason why a request cannot be served for the end user or team that it specifies.
@@ -34,7 +36,7 @@ pub enum PayerError {
     /// The end user is suspended or was removed.
     #[error("Your access to this service is suspended. Contact your administrator.")]
     EndUserRejected,
-    /// The name is too long.
+    /// The end-user or team name in the request is too long.
     #[error("The end-user or team name in the request must be at most {NAME_BYTES_MAX} bytes long.")]
     NameTooLong,
     /// The key's user is not a member of the team, or the team is suspended.
@@ -43,7 +45,7 @@ pub enum PayerError {
     /// The team has no access to any of the key's models.
     #[error("The team in the X-Tokligence-Team header does not have access to any of this API key's models.")]
     NoModels,
-    /// The payer cannot be verified because the database is unavailable.
+    /// The end user or team cannot be verified because the database is unavailable.
     #[error("The gateway cannot verify the user or team because its key database is unavailable. Try again later.")]
     StoresDown,
 }
@@ -93,13 +95,13 @@ impl From<Owner> for Payer {
 struct CachedPayer {
     payer: Option<Arc<Payer>>,
     fresh_until_boot_us: u64,
-    /// Whether the database failed to respond. If so, it is not queried again for a short time, even if the ledger
-    /// reports a change.
+    /// Whether the last database query for this entry failed or timed out. If so, the query is not repeated for a short
+    /// time, even if the ledger has a newer version of the user or team.
     is_unconfirmed: bool,
 }
 
-/// The cache of payers. End users are keyed by ID. Teams are keyed by a digest of the requesting key and the team name
-/// that it specified.
+/// An LRU cache of the end users and teams that requests are billed to. End users are keyed by ID. Teams are keyed by a
+/// hash of the request's API key and the requested team name.
 pub(super) struct PayerCache(Mutex<LruCache<[u8; 16], CachedPayer>>);
 
 impl Default for PayerCache {
@@ -120,8 +122,8 @@ impl PayerCache {
 }
 
 impl Identity {
-    /// Returns the caller acting as the named end user, who is created on first use. Returns the caller unchanged if
-    /// its key does not identify end users.
+    /// Returns a copy of `caller` whose requests are billed to the end user `name`, who is created on first use.
+    /// Returns `caller` unchanged if its API key is not configured to identify end users.
     ///
     /// # Errors
     /// Returns a [`PayerError`] if the name is too long, or the end user is suspended or was removed.
@@ -153,7 +155,8 @@ impl Identity {
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::EndUserRejected)
     }
 
-    /// Returns the caller acting as a member of one of its user's teams.
+    /// Returns a copy of `caller` whose requests are billed to `team`. The user who owns the API key must be a member
+    /// of that team.
     ///
     /// # Errors
     /// Returns a [`PayerError`] if the key cannot bill this team.
@@ -185,8 +188,8 @@ impl Identity {
         self.inner.layers.resolve_record(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
     }
 
-    /// Returns a payer from the cache, unless the entry is stale or the ledger has a newer version. Otherwise, queries
-    /// the database and falls back to the cache if the query fails.
+    /// Returns the end user or team to bill from the cache. If the entry is missing, expired or older than the ledger's
+    /// version, runs the database `query` instead, and falls back to the cached entry if the query fails.
     async fn payer(
         &self,
         cache_key: [u8; 16],

@@ -15,22 +15,24 @@ use gateway_config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 
-/// The default version for new records.
+/// The format version that a key record is encoded with, unless the record needs the fields of a later version.
 ///
 /// Version 3 has only daily, monthly and lifetime quotas, and version 2 has no session limits. A bit set marks the
 /// limits that are present, so the same code reads both versions.
 const VERSION: u8 = 4;
-/// The version of a record with per-model quotas, team models, team regions or end users. Earlier builds must not serve
-/// such a key without these settings.
+/// The format version for key records with per-model quotas, team models, team regions or end users. Older builds
+/// reject this version, which keeps them from serving the key while ignoring those settings.
 const VERSION_EXTENDED: u8 = 5;
-/// The version of a record with IP allow-lists. Earlier releases must not serve such a key without these lists.
+/// The format version for key records with IP allow-lists. Older releases reject this version, which keeps them from
+/// serving the key while ignoring the lists.
 const VERSION_WITH_IPS: u8 = 6;
 const OLDEST_VERSION: u8 = 2;
 
-/// The position of the time zone, which follows all limit values.
+/// The index of the time zone's bit in the bit set that marks which limits are present in an encoded record. It follows
+/// the bits of all numeric limits.
 const ZONE_INDEX: usize = VALUE_COUNT;
 
-/// An active key as it is held in the stores.
+/// The stored data of an active API key, including the limits of its user and team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) id: [u8; 16],
@@ -46,18 +48,21 @@ pub(super) struct Record {
     pub(super) role: Option<Role>,
     pub(super) scopes: Scopes,
     pub(super) models: Vec<String>,
-    /// The time at which this secret of the key expires.
+    /// The time at which the secret that this record was looked up by expires. After a rotation, a key's old and new
+    /// secrets expire at different times.
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) end_users: Option<EndUserSettings>,
-    /// The non-empty allow-lists of the key, its profile and its user's profile.
+    /// The IP allow-lists of the key, its profile and its user's profile. Empty lists are omitted.
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
-/// The settings for the end users that a key's requests identify.
+/// The settings of an API key that is shared by many end users: how a request identifies its end user, and which limits
+/// new end users get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EndUserSettings {
-    /// The source of the end-user identity: a header name or `user`.
+    /// Where a request specifies its end user: the name of an HTTP header, or `user` for the `user` field of the
+    /// request body.
     pub(super) source: String,
     /// The limits for a new end user.
     pub(super) limits: Limits,
@@ -67,7 +72,8 @@ pub(super) struct EndUserSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnerLimits {
     pub(super) id: [u8; 16],
-    /// The name for error messages. It is not encoded, so a decoded record has none.
+    /// The name of the user or team, for use in error messages. It is not serialized, so it is `None` in a record
+    /// decoded from Redis or the snapshot.
     pub(super) name: Option<Arc<str>>,
     pub(super) version: u64,
     pub(super) limits: Limits,
@@ -76,12 +82,13 @@ pub(super) struct OwnerLimits {
     pub(super) member_models: Vec<String>,
     /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub(super) regions: Vec<String>,
-    /// The non-empty allow-lists of a team and its profile.
+    /// The IP allow-lists of a team and its profile. Empty lists are omitted.
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
 impl Record {
-    /// Builds the caller for this record. `degraded` is the mode in which the record was found if the stores are down.
+    /// Builds the authenticated `Caller` for this key record. `degraded` names the fallback mode that supplied the
+    /// record during a store outage, and is `None` in normal operation.
     pub(super) fn caller(&self, degraded: Option<&'static str>) -> Caller {
         Caller {
             key_id: self.id,
@@ -157,7 +164,7 @@ impl Record {
         SessionTerms::from_limits([(&self.limits, self.version)].into_iter().chain(owners))
     }
 
-    /// Encodes the record.
+    /// Encodes the record and its key hash in the binary format that Redis and the snapshot file use.
     pub(super) fn encode(&self, hash: &KeyHash) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
         out.push(VERSION);

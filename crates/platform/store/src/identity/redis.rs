@@ -19,7 +19,7 @@ use std::mem::take;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The timeout for opening a connection to a single server, and for its responses. The breaker detects an outage much sooner.
+/// The connect and response timeout for a standalone Redis server. The circuit breaker detects an outage much sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect and response timeout for each server of a cluster.
 ///
@@ -31,7 +31,7 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 const CLUSTER_RETRIES: u32 = 4;
 /// The minimum and maximum delay before a retry, in milliseconds.
 const CLUSTER_PAUSE_MS: (u64, u64) = (1, 50);
-/// The maximum number of keys that a probe looks up.
+/// The maximum number of failed key lookups that are remembered for the next health probe to retry.
 const FAILED_LOOKUPS_MAX: usize = 64;
 
 /// A client for a Redis server or cluster.
@@ -63,7 +63,7 @@ impl Redis {
         Self { servers, connection: Mutex::default(), failed_lookups: Lock::default() }
     }
 
-    /// Replaces the connection.
+    /// Drops the current Redis connection and opens a new one.
     pub(super) async fn reconnect(&self) -> RedisResult<()> {
         *self.connection.lock().await = None;
         let connection = self.connect().await?;

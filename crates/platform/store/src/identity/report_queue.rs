@@ -14,7 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The maximum number of concurrent reports. Each report uses one connection.
 const RUNNING_MAX: usize = Lane::Reports.connections() as usize;
 
-/// The maximum number of concurrent aggregations over many rows. It leaves one connection for page queries.
+/// The maximum number of aggregation reports that run concurrently. It leaves one connection free for reports that read
+/// only one page of rows.
 const AGGREGATIONS_MAX: usize = RUNNING_MAX - 1;
 
 /// The maximum number of queued reports.
@@ -29,15 +30,15 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// The amount of data that a report reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportSize {
-    /// All rows in a time range.
+    /// The report aggregates all rows in a time range.
     Aggregation,
     /// One page of rows.
     Page,
-    /// A further page of a report that has already started. It waits without a timeout.
+    /// The report has already started and reads its next page of rows. It waits in the queue without a timeout.
     NextPage,
 }
 
-/// The running and queued reports.
+/// A queue that limits how many reports query the database concurrently.
 #[derive(Debug)]
 pub(super) struct ReportQueue {
     running: Arc<Semaphore>,

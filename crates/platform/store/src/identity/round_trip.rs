@@ -5,12 +5,13 @@ use std::time::Duration;
 
 /// The number of recent probes that the estimate is based on.
 const SAMPLES: usize = 4;
-/// The largest estimate, so that an overloaded store cannot extend the deadlines without bound.
+/// The upper bound of the round-trip estimate. Timeouts are extended by the estimate, so an overloaded store must not
+/// raise it without limit.
 const ESTIMATE_MAX: Duration = Duration::from_millis(250);
 const UNMEASURED: u64 = u64::MAX;
 
-/// A round-trip estimate that uses the fastest recent probe. Load and pauses only add time, so the minimum is the
-/// network's share.
+/// An estimate of the network round-trip time to a store, taken from the fastest recent health probe. Load and pauses
+/// only add time, so the minimum is closest to the pure network latency.
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     samples_us: [AtomicU64; SAMPLES],

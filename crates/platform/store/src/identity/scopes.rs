@@ -105,11 +105,11 @@ impl Scopes {
 /// A user's role on the admin routes. The variant order is stored in key records and does not imply a ranking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Has no access to the admin routes.
+    /// The role has no access to the admin routes.
     GatewayUser,
     /// Manages users, teams, keys, limits, prices and usage, but cannot change roles or another admin's keys.
     GatewayAdmin,
-    /// Has full access.
+    /// The role has full access to the admin routes.
     RootAdmin,
     /// Manages the users, keys and budgets of the user's own team.
     TeamLead,
@@ -129,7 +129,7 @@ impl Role {
         matches!(self, Self::GatewayAdmin | Self::RootAdmin)
     }
 
-    /// Returns the strongest role whose rights both roles have.
+    /// Returns the most privileged role that grants nothing beyond what both `self` and `other` grant.
     #[must_use]
     pub fn intersect(self, other: Self) -> Self {
         match (self, other) {

@@ -12,8 +12,8 @@ const RANDOM_BYTES: usize = 32;
 const LENGTH: usize = KEY_PREFIX.len() + (RANDOM_BYTES * 4).div_ceil(3);
 const PREFIX_LENGTH: usize = 12;
 
-/// The prefix of keys imported from LiteLLM, which rejects any other prefix. The key's creator may have chosen the
-/// rest. Source: `user_api_key_auth.py` of litellm 1.108.
+/// The prefix of API keys imported from LiteLLM, which accepts only keys with this prefix. The rest of such a key can
+/// be arbitrary text chosen by its creator. Source: `user_api_key_auth.py` of litellm 1.108.
 const FOREIGN_PREFIX: &str = "sk-";
 const FOREIGN_LENGTH_MAX: usize = 256;
 

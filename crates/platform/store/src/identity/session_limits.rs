@@ -6,28 +6,30 @@ use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 /// The default number of sessions that a key can start per day.
 const SESSIONS_PER_DAY: u64 = 100;
 
-/// The number of batches that a key without session limits can start per day.
+/// The number of batch jobs that an API key can start per day if it has no session limits.
 const BATCHES_PER_DAY: u64 = 2_000;
 
 /// The limits for each session of a key. Each limit is the lowest value set on the key, its user or its team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTerms {
-    /// The budget, in nano-USD.
+    /// The budget of each session, in nano-USD.
     pub cost_nano_usd: Option<u64>,
-    /// The token quota.
+    /// The total number of tokens that each session can use.
     pub tokens: Option<u64>,
     /// The maximum number of concurrent requests.
     pub concurrent: Option<u64>,
     /// The maximum number of new sessions per day.
     pub per_day: u64,
-    /// The amount that a request reserves for hosted tools and file IDs, in nano-USD.
+    /// The part of the session budget that a request reserves if it uses provider-hosted tools or file IDs, in
+    /// nano-USD.
     pub reserve_nano_usd: Option<u64>,
     /// A version that increases whenever these limits change.
     version: u64,
 }
 
 impl SessionTerms {
-    /// Combines several versioned sets of limits into session limits. Returns `None` if none of them limits sessions.
+    /// Combines the limits of a key, its user and its team, each given with its version, by taking the lowest value of
+    /// each session limit. Returns `None` if no session budget, token quota or concurrency limit is set.
     pub(super) fn from_limits<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
         let least =
             |value: fn(&Limits) -> u64| limits.clone().map(|(limits, _)| value(limits)).filter(|&n| n > 0).min();
@@ -42,8 +44,8 @@ impl SessionTerms {
         (terms.cost_nano_usd.is_some() || terms.tokens.is_some() || terms.concurrent.is_some()).then_some(terms)
     }
 
-    /// Returns the limits for a batch whose key has no session limits. `versions` holds the versions of the key, its
-    /// user and its team.
+    /// Returns the default session limits for a batch job whose API key has none. They only cap the number of batch
+    /// jobs per day. `versions` holds the versions of the key, its user and its team.
     pub fn for_batch(versions: [u64; 3]) -> Self {
         let version = versions.into_iter().sum();
         Self {
@@ -56,7 +58,7 @@ impl SessionTerms {
         }
     }
 
-    /// Returns the limits of one session in the ledger's form.
+    /// Converts these limits to the `TenantLimits` that the ledger enforces for the session `scope`.
     pub fn limits(&self, scope: Scope) -> TenantLimits {
         let quotas = Quotas::default()
             .with(QuotaWindow::Total.budget(), self.cost_nano_usd.map(QuotaLimit::hard))

@@ -17,7 +17,8 @@ const HEADER_LEN: usize = 20;
 /// The position of the hash in a record, after the version byte.
 const HASH_RANGE: std::ops::Range<usize> = 1..33;
 
-/// The keys that were active at one point in time.
+/// A copy of all API keys that were active at one point in time. Lookups fall back to it when Redis and the database
+/// are down.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     bytes: Vec<u8>,
@@ -85,7 +86,7 @@ impl Snapshot {
         self.taken_wall_us.load(Ordering::Relaxed)
     }
 
-    /// Records that the snapshot was still current at this time.
+    /// Records that no key had changed as of `taken_wall_us`, so the snapshot counts as taken at that time.
     pub(super) fn confirm(&self, taken_wall_us: u64) {
         self.taken_wall_us.store(taken_wall_us, Ordering::Relaxed);
     }

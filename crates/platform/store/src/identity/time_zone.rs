@@ -52,7 +52,8 @@ impl ZoneName {
         self.0.is_none()
     }
 
-    /// Returns the time zone's UTC offset at this time, and the time at which that offset took effect.
+    /// Returns the time zone's UTC offset at `wall_us` and the time at which that offset took effect, both in quarter
+    /// hours. Returns `None` if no time zone is set.
     pub(super) fn clock(self, wall_us: u64) -> Option<LocalClock> {
         let zone = TimeZone::get(self.0?).ok()?;
         let now = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok())?;

@@ -10,7 +10,7 @@ use crate::db::DbTransaction;
 use crate::db::sql::{Query, dynamic_sql};
 use std::collections::BTreeMap;
 
-/// The maximum number of totals in one statement; a power of two.
+/// The maximum number of aggregated rows that one `INSERT` statement writes. It must be a power of two.
 const STATEMENT_MAX: usize = 128;
 
 const COLUMNS: &str = "quarter, day, session_id, key_id, user_id, team_id, model, provider, tag, calls, cut, lost, prompt_tokens, \
@@ -30,15 +30,16 @@ struct GroupKey<'a> {
     tag: Option<&'a str>,
 }
 
-/// The counters of a group: attempts, cut attempts, lost attempts, input tokens, output tokens, charged tokens, cost,
-/// and attempts with an incomplete cost.
+/// The totals for one group of usage records, in this order: attempts, interrupted attempts, attempts whose outcome was
+/// lost, input tokens, output tokens, charged tokens, cost in nano-USD, and attempts whose cost is incomplete.
 type Sum = [u64; 8];
 
-/// The amounts that a batch adds to the totals.
+/// A batch of usage records, aggregated by `GroupKey` into the amounts to add to the usage totals in the database.
 pub(super) struct BatchTotals<'a>(BTreeMap<GroupKey<'a>, Sum>);
 
 impl<'a> BatchTotals<'a> {
-    /// Aggregates a batch. Returns `None` if there would be more than half as many totals as records.
+    /// Aggregates a batch of usage records by `GroupKey`. Returns `None` if aggregating is not worthwhile, because it
+    /// would not at least halve the number of rows.
     pub(super) fn from_rows(rows: &'a [(Intent, SettledAttempt)]) -> Option<Self> {
         let mut sums = BTreeMap::new();
         for (intent, settled) in rows {

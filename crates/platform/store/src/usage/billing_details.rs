@@ -37,17 +37,19 @@ const CLASSES: [(BillingTier, &str); 6] = [
     (BillingTier::Ultrafast, "ultrafast"),
     (BillingTier::Unknown, "unknown"),
 ];
-/// The index of the service tier, which follows the named numbers.
+/// The index of the service tier in `BillingDetails::numbers`. It follows the values listed in `NAMES`.
 const CLASS_INDEX: usize = NAMES.len();
-/// The index of the endpoint type's number. That number is 0 for chat and embeddings.
+/// The index of the endpoint type in `BillingDetails::numbers`. The value at this index is 0 for chat and embeddings.
 const KIND_INDEX: usize = CLASS_INDEX + 1;
 
-/// The order of the numbers in the journal. They form two groups, each preceded by its bit mask.
+/// The indexes of `BillingDetails::numbers` in the order in which the journal encodes them. Each of the two groups is
+/// preceded by a bit mask of its nonzero values.
 pub(super) const JOURNAL_ORDER: [&[usize]; 2] =
     [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS_INDEX], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND_INDEX]];
 
-/// The names of the words that version 9 of the journal added. `media_read` and `media_written` hold images for the image endpoints and audio
-/// for all others, so those counts do not appear here again.
+/// The field names for the input, cached and output token counts of audio, images and video, which were added in
+/// journal version 9. Counts that are already stored as `media_read` and `media_written` (images for image endpoints,
+/// otherwise audio) are not repeated under these names.
 const MEDIA_NAMES: [[&str; 3]; 3] = [
     ["audio_read", "audio_cached", "audio_written"],
     ["image_read", "image_cached", "image_written"],
@@ -59,12 +61,13 @@ const OTHER_NAMES: [&str; 6] = ["maps_searches", "size", "quality", "conservativ
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BillingDetails {
     pub(super) numbers: [u32; KIND_INDEX + 1],
-    /// The words that have no place in `numbers`.
+    /// Additional details that have no slot in `numbers`, as space-separated `name=value` pairs.
     pub(super) words: String,
 }
 
 impl BillingDetails {
-    /// Records an attempt's usage. `is_marketplace` means that the attempt has a marketplace price.
+    /// Builds the billing details of an attempt from its usage and billing terms. `is_marketplace` is whether the
+    /// attempt was charged at a marketplace supplier's price.
     pub fn from_usage(usage: &Usage, terms: BillingTerms, is_marketplace: bool) -> Self {
         let [percent, percent_1h] = if usage.cache_written > 0 { terms.cache_write_percent } else { [0; 2] };
         let [cached, written, written_1h, percent, percent_1h] =
@@ -131,8 +134,9 @@ impl BillingDetails {
         costs.fold(0, u64::saturating_add)
     }
 
-    /// Returns the record for a cluster that may still roll back to journal version 8. A chat whose cost depends on the newer words gets
-    /// none, so that a correction scales its cost instead of recomputing it without them.
+    /// Converts the details to journal version 8, for a cluster that may still be rolled back, by dropping the version
+    /// 9 fields in `words`. Returns `None` for a chat or embedding attempt whose cost depends on these fields, so that
+    /// a price correction scales its cost instead of recomputing it from incomplete details.
     pub fn for_previous_release(self) -> Option<Self> {
         let affects_cost = self.words.split(' ').any(|word| !word.is_empty() && !word.starts_with("image_read="));
         (!affects_cost || self.kind().is_some()).then_some(Self { numbers: self.numbers, words: String::new() })
@@ -158,8 +162,8 @@ impl BillingDetails {
         all.into_iter().find(|(_, amount)| *amount > 0.0).map(|(name, amount)| format!("{name}={amount}"))
     }
 
-    /// Restores the usage without its sub-requests, and the terms. Returns `None` if the attempt was not charged at the
-    /// requested model's price.
+    /// Rebuilds the attempt's `Usage` (without sub-requests) and `BillingTerms`, given its input and output token
+    /// counts. Returns `None` if the attempt was charged at a marketplace price or at another model's price.
     pub fn usage(&self, prompt: u64, completion: u64) -> Option<(Usage, BillingTerms)> {
         let [
             cached,
@@ -256,7 +260,8 @@ impl BillingDetails {
     }
 }
 
-/// Returns the index in [`MEDIA_NAMES`] of the modality that `media_read` and `media_written` count.
+/// Returns the index in [`MEDIA_NAMES`] of the modality whose tokens are stored as `media_read` and `media_written`. It
+/// is 1 (image) for image endpoints and 0 (audio) for all others.
 fn own_media(kind: Option<&EndpointKind>) -> usize {
     kind.is_some_and(|kind| kind.unit == Unit::Image).into()
 }

@@ -24,7 +24,8 @@ use std::sync::Arc;
 /// - Version 9 added the words of [`BillingDetails`], and is written only for a record that has any.
 const VERSION: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
-/// The version written for a record that needs neither version 8 nor 9, so that the previous release can read it.
+/// The format version for journal records that use no fields from version 8 or 9. Writing the older version lets the
+/// previous release read them after a rollback.
 const COMPAT_VERSION: u8 = 7;
 const HEADER_LEN: usize = 8;
 const LENGTH_MIN: usize = 10;
@@ -45,11 +46,12 @@ pub(super) enum Record {
     Header { segment: u64, boot_id: String },
     /// An attempt that is about to be sent.
     Intent(Intent),
-    /// A completed attempt. The record repeats the intent, so that it yields a usage record on its own.
+    /// A completed upstream attempt. It repeats the `Intent` that was written before the attempt, so that a usage
+    /// record can be built from this record alone.
     Settled(Intent, SettledAttempt),
     /// An attempt that was never sent and has no usage record.
     Void(CallId),
-    /// A decision about a request, in its encoded form.
+    /// The gateway's `Decision` about a request, still encoded with bincode.
     Decision(Vec<u8>),
 }
 
@@ -57,7 +59,8 @@ pub(super) enum Record {
 #[expect(clippy::large_enum_variant, reason = "one at a time, taken apart at once")]
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// A complete, valid record.
+    /// A complete, valid record. `bytes` is its encoded length, and `synced` is how many bytes of the segment were
+    /// known to be on disk when the record was written.
     Complete { record: Record, bytes: usize, synced: u64 },
     /// An incomplete record, or no data.
     Incomplete,
@@ -77,13 +80,14 @@ pub(super) enum RecordRef<'a> {
     Decision(&'a Decision),
 }
 
-/// Replaces the content of `buffer` with one encoded record.
+/// Replaces the content of `buffer` with one encoded journal record. `synced` is how many bytes of the segment are
+/// known to be on disk.
 pub(super) fn encode(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     buffer.clear();
     append(buffer, write, synced);
 }
 
-/// Appends one encoded record to `buffer`.
+/// Appends one encoded journal record to `buffer`. `synced` is how many bytes of the segment are known to be on disk.
 pub(super) fn append(buffer: &mut Vec<u8>, write: RecordRef<'_>, synced: u64) {
     let begin = buffer.len();
     buffer.extend_from_slice(&[0; HEADER_LEN]);
@@ -174,7 +178,8 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
     buffer.extend_from_slice(&text.as_bytes()[..end]);
 }
 
-/// Encodes billing details. The second group of numbers is omitted if it is all zero and no words follow.
+/// Appends billing details to `buffer` as two groups of numbers (see `JOURNAL_ORDER`), followed by the `words` text.
+/// The second group is omitted if all its numbers are zero and `words` is empty.
 fn put_billing_details(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: &BillingDetails) {
     for (nth, indexes) in JOURNAL_ORDER.into_iter().enumerate() {
         let numbers = indexes.iter().map(|index| numbers[*index]);
@@ -188,7 +193,8 @@ fn put_billing_details(buffer: &mut Vec<u8>, BillingDetails { numbers, words }: 
     buffer.extend_from_slice(words.as_bytes());
 }
 
-/// Encodes as many complete guardrail matches as fit.
+/// Appends a space-separated list of guardrail matches to `buffer`. A list longer than `GUARDRAIL_MATCH_BYTES_MAX` is
+/// truncated after the last match that fits.
 fn put_guardrail_matches(buffer: &mut Vec<u8>, text: &str) {
     let end = match text.as_bytes().get(..=GUARDRAIL_MATCH_BYTES_MAX) {
         Some(start) => start.iter().rposition(|&byte| byte == b' ').unwrap_or(0),
@@ -232,8 +238,9 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put(buffer, intent.counted.windows.quarter);
 }
 
-/// The reasons for an incomplete cost, stored in the bits above the streaming flag. Releases that predate these bits
-/// still read the record, but treat the attempt as streamed.
+/// The reasons why an attempt's cost can be incomplete. A reason's index in this array is stored in the record's flags
+/// byte, above the `streamed` bit. Releases that predate these bits can still read the record, but treat the attempt as
+/// streamed.
 const INCOMPLETE: [Option<IncompleteReason>; 4] =
     [None, Some(IncompleteReason::Unpriced), Some(IncompleteReason::Estimated), Some(IncompleteReason::Implausible)];
 

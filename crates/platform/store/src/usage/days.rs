@@ -8,11 +8,13 @@ use gateway_config::calendar::Calendar;
 
 const QUARTERS_PER_DAY: u64 = 96;
 
-/// A mapping from quarter hours to quota days and months, for the range that has data.
+/// The time zone data needed to build SQL expressions that map a quarter-hour number to its calendar day and month in
+/// the quota time zone. It covers only the range that has usage data.
 pub(super) struct Days {
-    /// The time zone's offsets, each as its first quarter hour and the number of quarter hours ahead of UTC.
+    /// The time zone's UTC offsets in chronological order, each as `(first quarter hour in which it applies, offset in
+    /// quarter hours)`.
     utc_offsets: Vec<(u64, i64)>,
-    /// The first day of each month.
+    /// The first day of each month in the range, in days since the Unix epoch.
     pub(super) months: Vec<u64>,
 }
 
@@ -55,8 +57,9 @@ impl Days {
         Ok(Self { utc_offsets: ahead, months })
     }
 
-    /// Returns the SQL expression for a row's quota day: its `day` column, or the day of the quarter hour `at` if the
-    /// ledger did not count the row.
+    /// Returns a SQL expression for a usage row's day in the quota time zone. It uses the `day` column, which is set if
+    /// the row counted against a quota. Otherwise it computes the day from `at`, a SQL expression for the row's
+    /// quarter-hour number.
     pub(super) fn day(&self, at: &str) -> String {
         let mut ahead = self.utc_offsets.iter().rev();
         let last = ahead.next().map_or(0, |(_, ahead)| *ahead);
@@ -72,7 +75,8 @@ impl Days {
         format!("CASE WHEN day > 0 THEN day ELSE ({at} + {ahead}) / {QUARTERS_PER_DAY} END")
     }
 
-    /// Returns the SQL expression for the first day of the month that contains the day `d`.
+    /// Returns a SQL expression that maps the day number in the column `d` to the day number of the first day of its
+    /// month.
     pub(super) fn month(&self) -> String {
         let cases: String = self.months.iter().rev().map(|first| format!("WHEN d >= {first} THEN {first} ")).collect();
         format!("CASE {cases}ELSE d END")

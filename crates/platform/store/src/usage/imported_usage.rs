@@ -33,7 +33,7 @@ pub struct ImportedDay {
     pub cost_nano_usd: u64,
 }
 
-/// Replaces all usage imported from the gateway `from` with these days.
+/// Replaces all usage that was previously imported from the gateway named `from` with the daily totals in `days`.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

@@ -35,9 +35,10 @@ pub struct JournalOptions {
     pub boot_id: String,
     /// The size at which a new segment is started.
     pub segment_bytes: u64,
-    /// The amount of shipped data to retain, so that a database restored from an older dump can receive it again.
+    /// The number of bytes of journal data to keep after they have been written to the database. If the database is
+    /// restored from an older dump, this data can be sent again.
     pub keep_bytes: u64,
-    /// The maximum delay between writing a record and starting its sync.
+    /// The maximum delay between writing a record and starting the `fsync` that makes it durable.
     pub sync_interval: Duration,
 }
 
@@ -53,7 +54,8 @@ impl Default for JournalOptions {
     }
 }
 
-/// The circumstances of the node's previous run, which determine whether the journal is complete.
+/// Whether the node's previous process ran before or after the machine's last reboot. A reboot can lose journal records
+/// that were not yet synced to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PreviousRun {
     /// Nothing is known, because the journal is new or its disk was lost.
@@ -64,16 +66,18 @@ pub enum PreviousRun {
     SameBoot,
 }
 
-/// The state recovered from the node's earlier runs.
+/// What the journal contains at startup about the node's earlier runs, including the upstream attempts that they left
+/// unfinished.
 #[derive(Clone, Debug)]
 pub struct RecoveredCalls {
-    /// The circumstances of the previous run.
+    /// Whether the previous run was before or after the machine's last reboot.
     pub previous_run: PreviousRun,
-    /// Whether the journal has every attempt of the runs that are not settled yet, because the machine has not rebooted
-    /// since the first of those runs.
+    /// Whether the journal is known to contain every attempt of the earlier runs whose charges have not been reconciled
+    /// yet. This is true only if the machine has not rebooted since the first of those runs, because a reboot can lose
+    /// unsynced records.
     pub is_complete: bool,
-    /// The attempts without a recorded outcome. The caller must charge each in full and then pass it to
-    /// [`Journal::write_off`].
+    /// The upstream attempts that started but have no recorded outcome. The caller must charge each attempt its full
+    /// reservation and then pass it to [`Journal::write_off`].
     pub open: Vec<UnfinishedCall>,
 }
 
@@ -152,7 +156,8 @@ impl Journal {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Records an attempt before it is sent. Blocks for one `write(2)` into the page cache.
+    /// Records an upstream attempt before it is sent, and returns the handle for recording its outcome. Blocks for one
+    /// `write(2)` into the page cache.
     ///
     /// # Errors
     /// Returns an error if the write fails. The upstream must then not be called.
@@ -175,8 +180,8 @@ impl Journal {
         self.inner.implausible.subscribe()
     }
 
-    /// Returns the attempts that earlier runs left open and that are not written off yet. Call this before the first
-    /// attempt of this run.
+    /// Returns the upstream attempts that earlier runs of the node left without an outcome and that have not been
+    /// passed to `write_off` yet. Call this before the first attempt of the current run.
     pub fn recover(&self) -> RecoveredCalls {
         let mut open: Vec<UnfinishedCall> =
             self.inner.unfinished.lock().values().map(|(unfinished, _)| unfinished.clone()).collect();
@@ -184,8 +189,8 @@ impl Journal {
         RecoveredCalls { previous_run: self.inner.previous_run, is_complete: self.inner.is_complete, open }
     }
 
-    /// Calls `visit` for each attempt of an earlier run that is still in the journal, first with the intent alone and
-    /// then with the outcome.
+    /// Replays the attempts of the earlier node run `incarnation` that are still in the journal. `visit` is called with
+    /// `None` for the start of each attempt, and again with the outcome if one was recorded.
     ///
     /// This covers at least the last minute of that run. It reads the whole journal.
     ///
@@ -211,8 +216,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Records an attempt that an earlier run left open as `lost`, charged at its reservation. Call this after the
-    /// ledger has charged the attempt. Repeated calls have no effect.
+    /// Closes an attempt that an earlier run left unfinished, by recording it as `lost` and charged its full
+    /// reservation. Call this after the ledger has charged the attempt. Repeated calls have no effect.
     ///
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
@@ -224,7 +229,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes one `lost` record for the pool capacity that a run of this node held and that no intent accounts for.
+    /// Writes one `lost` usage record for `tokens` of the capacity of `pool` that the earlier node run `incarnation`
+    /// was charged for, but that match no attempt in the journal.
     ///
     /// This happens when the ledger has charged the capacity but the journal lost some or all of its records. Repeated
     /// calls yield a single usage record.
@@ -256,7 +262,8 @@ impl Journal {
         self.inner.writer.write_record(RecordRef::Settled(&intent, &unfinished_outcome(Status::Lost, &intent, 0)))
     }
 
-    /// Returns the tokens that were charged at this startup but cannot be attributed to any attempt.
+    /// Returns the number of tokens that crash recovery charged at this startup without a matching attempt in the
+    /// journal (see `write_off_remainder`).
     pub fn written_off_tokens(&self) -> u64 {
         self.inner.written_off.load(Ordering::Relaxed)
     }
@@ -316,7 +323,8 @@ impl Drop for Inner {
     }
 }
 
-/// An attempt that has been recorded but not settled. Dropping it settles the attempt as `cut`, charged in full.
+/// A handle for an upstream attempt whose start is in the journal but whose outcome is not. Dropping it records the
+/// attempt as interrupted (`cut`) and charged its full reservation.
 #[derive(Debug)]
 #[must_use]
 pub struct OpenAttempt {
@@ -389,7 +397,8 @@ impl Drop for OpenAttempt {
     }
 }
 
-/// Returns the outcome for an attempt with unknown usage, charged at its reservation.
+/// Builds the outcome for an attempt whose actual usage is unknown. The attempt is charged the tokens and cost that it
+/// reserved.
 fn unfinished_outcome(status: Status, intent: &Intent, latency_us: u64) -> SettledAttempt {
     SettledAttempt {
         status,
@@ -408,8 +417,8 @@ fn unfinished_outcome(status: Status, intent: &Intent, latency_us: u64) -> Settl
     }
 }
 
-/// Returns a deterministic ID for a loss, so that recording it twice yields one record. The ID is unique because
-/// incarnations are never reused.
+/// Derives the attempt ID for the `lost` record of one node run (`incarnation`) and pool. The ID is deterministic, so
+/// writing the record twice yields one usage record, and it is unique because incarnations are never reused.
 fn lost_call(incarnation: Incarnation, pool: &str) -> CallId {
     let digest = Sha256::new().chain_update(incarnation.0.to_le_bytes()).chain_update(pool).finalize();
     let mut id = [0u8; 16];

@@ -61,7 +61,8 @@ pub use verify::{ComparisonResult, Difference, compare};
 
 pub use rows::{request_attempts, usage_cursor};
 
-/// The ID prefix of a usage record that corrects a closed month instead of describing an attempt.
+/// The ID prefix of correction records. Such a usage record adjusts the cost of an accounting month that is already
+/// closed, and does not describe an attempt.
 pub const CORRECTION_PREFIX: &str = "cor_";
 /// The text that follows the model name in a correction record; see [`CORRECTION_PREFIX`].
 pub const CORRECTION_LABEL: &str = " (correction of ";

@@ -20,7 +20,7 @@ impl Month {
         Self::from_day(calendar.windows(wall_us).day, calendar)
     }
 
-    /// Returns the month that contains a day, given the day's window number.
+    /// Returns the month that contains `day`, which is given in days since 1970-01-01.
     pub fn from_day(day: u64, calendar: &Calendar) -> Option<Self> {
         Self::from_first_day(date_from_day(day)?.first_of_month(), calendar)
     }

@@ -6,10 +6,12 @@ use crate::db::sql::{Query, Row, sql};
 use crate::db::{Database, DbTransaction};
 use ledger::model::CountedQuotas;
 
-/// The delay after which an ended month can be closed. Its last requests have completed by then.
+/// How long after its end an accounting month can be closed, in microseconds. The delay gives the month's last requests
+/// time to complete.
 pub const CLOSED_AFTER_US: u64 = 3_600_000_000;
 
-/// The latest closed month. All earlier months are also closed.
+/// The latest accounting month that is closed, which means that its usage figures can no longer change. All earlier
+/// months are closed too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClosedMonth {
     /// The month, e.g. `2026-11`, or `None` if no month is closed.
@@ -19,8 +21,8 @@ pub struct ClosedMonth {
 }
 
 impl ClosedMonth {
-    /// Returns whether an attempt belongs to a closed month. `day` is the quota day in which the attempt was counted,
-    /// or 0 if it was not counted.
+    /// Returns whether an attempt that started at `started_at` belongs to a closed month. `day` is the day whose quotas
+    /// the attempt counted against, or 0 if it counted against none.
     pub fn contains(&self, started_at: u64, day: u64) -> bool {
         // As in reports, the counted day only matters around midnight.
         if day > 0 && started_at.abs_diff(self.ends_at) < super::period::QUARTER_US {
@@ -84,8 +86,8 @@ pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::
     tx.commit().await
 }
 
-/// Moves late records of a closed month, such as from a node that was unavailable, to the start of the first open
-/// month.
+/// Moves any of `rows` that fall in a closed month to the start of the first open month, so that closed totals never
+/// change. Such records arrive late, e.g. from a node that was unavailable.
 pub(super) async fn move_late_records(
     tx: &mut DbTransaction,
     rows: &mut [(Intent, SettledAttempt)],

@@ -8,7 +8,8 @@ use crate::db::sql::Query;
 /// A quarter hour in microseconds. Days in every time zone start on a quarter hour.
 pub(super) const QUARTER_US: u64 = 900_000_000;
 
-/// The maximum distance from midnight at which an attempt can still be counted in the adjacent day.
+/// How far from midnight an attempt can start and still be counted against the quotas of the adjacent day, in
+/// microseconds.
 ///
 /// Nodes switch days when a majority of their clocks have passed midnight. The value is one quarter hour, so that
 /// quarter-hour totals agree with the records.
@@ -28,7 +29,7 @@ pub struct Period {
 pub struct Bound {
     /// The wall-clock time, in microseconds since the Unix epoch.
     pub wall_us: u64,
-    /// The window number of the day that starts at this time, if the bound represents a day boundary.
+    /// If the bound is midnight in the quota time zone, the day that starts at that time, in days since 1970-01-01.
     pub day: Option<u64>,
 }
 
@@ -46,7 +47,7 @@ impl Bound {
         self.wall_us / QUARTER_US
     }
 
-    /// Returns whether the bound falls inside a quarter hour. An unbounded end does not.
+    /// Returns whether the bound is not on a quarter-hour boundary. An unbounded end (`u64::MAX`) counts as aligned.
     fn is_unaligned(self) -> bool {
         !self.wall_us.is_multiple_of(QUARTER_US) && self.wall_us != u64::MAX
     }
@@ -59,7 +60,8 @@ impl Default for Period {
     }
 }
 
-/// Returns a SQL condition that tests whether a row with a `day` column and the time `at` is in a period.
+/// Returns a SQL condition that tests whether a usage row is in a period. `at` is the SQL expression for the row's
+/// start time. Near a midnight bound, the row's `day` column decides instead.
 ///
 /// [`Period::bind`] or [`Period::bind_quarters`] must bind `$1` to `$6`. To use an index, the statement must also
 /// restrict the time to at least `$1 - $2` and less than `$4 + $5`.
@@ -85,7 +87,8 @@ impl Period {
         self.bind_in(1, query)
     }
 
-    /// Binds the period in units of quarter hours. The period must be aligned to quarter hours.
+    /// Binds the period's bounds as the next six parameters of `query`, in units of quarter hours. The period must be
+    /// aligned to quarter hours.
     pub(super) fn bind_quarters(self, query: Query) -> Query {
         self.bind_in(QUARTER_US, query)
     }
@@ -104,14 +107,15 @@ impl Period {
         partial
     }
 
-    /// Returns the partly covered quarter hours, each as a period. Unsent requests have no finer time, so a report
-    /// includes all unsent requests of these quarter hours.
+    /// Returns the quarter hours at either end that this period covers only in part, each as a full 15-minute period.
+    /// Rejected and other unsent requests are only counted per quarter hour, so a report includes all of them for these
+    /// quarter hours.
     pub(super) fn partial_periods(self) -> Vec<Self> {
         let quarters = self.partial_quarters().into_iter().filter(|_| self.from.wall_us < self.to.wall_us);
         quarters.map(|at| Self { from: Bound::at(at * QUARTER_US), to: Bound::at((at + 1) * QUARTER_US) }).collect()
     }
 
-    /// Returns the period without its partly covered quarter hours.
+    /// Returns this period with its start rounded up and its end rounded down to quarter-hour boundaries.
     pub(super) fn whole_quarters(self) -> Self {
         let after = Bound::at((self.from.quarter() + 1) * QUARTER_US);
         let before = Bound::at(self.to.quarter() * QUARTER_US);
@@ -121,8 +125,8 @@ impl Period {
         }
     }
 
-    /// Returns the range of quarter hours that are entirely in the period, regardless of the quota day in which an
-    /// attempt was counted. The end is exclusive.
+    /// Returns the `[start, end)` range of quarter-hour numbers whose usage all belongs to this period. The quarter
+    /// hour next to a midnight bound is excluded, because its attempts may have been counted in the adjacent day.
     pub(super) fn interior_quarters(self) -> [u64; 2] {
         let first = (self.from.quarter() + self.from.slack_us() / QUARTER_US).min(self.end_us() / QUARTER_US);
         [first, self.to.quarter().saturating_sub(self.to.slack_us() / QUARTER_US).max(first)]

@@ -13,7 +13,8 @@ use std::path::Path;
 const FILE_NAME: &str = "shipped";
 const TEMP_FILE_NAME: &str = "shipped.new";
 
-/// Loads the position from a directory. Returns the start of the journal if the file is missing or unreadable.
+/// Loads the position up to which the journal in `dir` has been written to the database. Returns the start of the
+/// journal if the position file is missing or unreadable.
 pub(super) fn load(dir: &Path) -> Position {
     match fs::read_to_string(dir.join(FILE_NAME)) {
         Ok(text) => parse(&text).unwrap_or_else(|| {
@@ -30,7 +31,7 @@ pub(super) fn load(dir: &Path) -> Position {
     }
 }
 
-/// Saves the position atomically.
+/// Atomically saves the position up to which the journal in `dir` has been written to the database.
 pub(super) fn save(dir: &Path, at: Position) -> io::Result<()> {
     let place = format!("{} {}", at.segment, at.offset);
     let line = format!("{place} {:08x}\n", crc32fast::hash(place.as_bytes()));

@@ -38,7 +38,7 @@ impl JournalId {
     }
 }
 
-/// The position up to which the database contains a journal.
+/// The position in a journal up to which its records have been written to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ShipPosition {
     pub(super) position: Position,
@@ -53,11 +53,12 @@ pub struct Gap {
     pub node: u64,
     /// The start of the period in which records may be missing, in wall-clock microseconds.
     pub from_wall_us: u64,
-    /// The end of that period.
+    /// The end of the period in which records may be missing, in wall-clock microseconds.
     pub to_wall_us: u64,
 }
 
-/// Loads a journal's position. Returns `None` if the database has no position for the journal.
+/// Loads the position up to which the records of `journal` have been written to the database. Returns `None` if no
+/// position is stored for the journal.
 pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Option<ShipPosition>, sqlx::Error> {
     let query = sql("SELECT segment, position, at FROM usage_shipped WHERE journal = $1").bind(journal.id);
     let read = |row: Row| {
@@ -67,7 +68,8 @@ pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Opti
     database.fetch_optional(query).await?.map(read).transpose()
 }
 
-/// Advances the position from `from` to `to`. Returns `false` if the stored position is not `from`.
+/// Advances the position that the database stores for `journal` from `from` to `to`, as a compare-and-swap. Returns
+/// `false` if the stored position is not `from`.
 pub(super) async fn advance(
     tx: &mut DbTransaction,
     journal: JournalId,
@@ -95,7 +97,8 @@ pub(super) async fn advance(
     Ok(tx.run(query).await? > 0)
 }
 
-/// Records a gap. Recording the same gap again has no effect.
+/// Records that usage records of `journal` between `from_wall_us` and `to_wall_us` may be permanently lost. Recording
+/// the same period again has no effect.
 pub(super) async fn record_gap(
     tx: &mut DbTransaction,
     journal: JournalId,
@@ -112,7 +115,7 @@ pub(super) async fn record_gap(
     tx.run(insert).await.map(drop)
 }
 
-/// Returns all gaps, oldest first.
+/// Returns all periods in which usage records were permanently lost, oldest first.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

@@ -21,7 +21,8 @@ pub struct ProviderDay {
     pub calls: u64,
     /// The number of charged tokens.
     pub tokens: u64,
-    /// The cost, including corrections that were recorded in another month.
+    /// The cost in nano-USD. It includes later price corrections of these attempts, even if they were booked in another
+    /// month.
     pub cost_nano_usd: i64,
 }
 

@@ -5,21 +5,22 @@ use dialects::endpoints::Unit;
 
 /// The units, in the order of [`COLUMNS`].
 const UNITS: [Unit; 5] = [Unit::Image, Unit::Second, Unit::Character, Unit::Page, Unit::Request];
-/// The columns of `usage_quarters` and `usage_entries_classified`.
+/// The columns of `usage_quarters` and `usage_entries_classified` that hold usage in units other than tokens. The last
+/// one, `measured`, counts the attempts that have such usage.
 pub(super) const COLUMNS: [&str; 6] = ["images", "milliseconds", "characters", "pages", "requests", "measured"];
 
-/// The total quantities of a group of attempts.
+/// The total usage of a group of attempts in units other than tokens, such as images or audio time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quantities {
     /// The numbers of images, milliseconds, characters, pages and requests.
     pub amounts: [u64; 5],
-    /// The number of attempts that have a quantity.
+    /// The number of attempts that reported usage in a unit other than tokens.
     pub measured: u64,
 }
 
 impl Quantities {
-    /// Returns the unit and the amount, if a single unit describes all `succeeded` successful attempts. Audio time is
-    /// in milliseconds.
+    /// Returns the unit and total amount of this usage if it is all in one unit and at least `succeeded` attempts (the
+    /// number of successful ones) were measured in it. Otherwise returns `None`. Audio time is in milliseconds.
     pub fn single(&self, succeeded: u64) -> Option<(Unit, u64)> {
         let mut used = UNITS.into_iter().zip(self.amounts).filter(|(_, amount)| *amount > 0);
         used.next().filter(|_| used.next().is_none() && self.measured >= succeeded)

@@ -81,13 +81,16 @@ impl fmt::Display for CallId {
 pub struct Intent {
     /// The ID of the attempt.
     pub call: CallId,
-    /// The run of this node that makes the attempt.
+    /// The ID of the node's process run that makes the attempt. It changes with every restart.
     pub incarnation: Incarnation,
-    /// The ledger's number for the reservation to which the tenants' holds belong, or 0 if there is none.
+    /// The ID of the ledger reservation that the attempt holds against the limits of its key, user and team, or 0 if
+    /// there is none.
     pub reservation: u64,
-    /// The epoch of the lease from which the pool's capacity was taken.
+    /// The epoch that identifies the lease from which the attempt's capacity was taken. A lease is the share of a
+    /// pool's capacity that is granted to this node.
     pub epoch: Epoch,
-    /// The pool tokens that the node had spent under that lease, including this attempt.
+    /// The total number of tokens that this node had used from its current lease of the pool's capacity, including this
+    /// attempt.
     pub spent: u64,
     /// The label of the pool whose capacity the attempt reserves.
     pub pool: Arc<str>,
@@ -107,7 +110,7 @@ pub struct Intent {
     pub tag: Option<Arc<str>>,
     /// The priority of the request.
     pub priority: Priority,
-    /// The tokens reserved from the pool and from every tenant bucket.
+    /// The number of tokens reserved from the pool and from the token rate limits of the caller's key, user and team.
     pub tokens_reserved: u64,
     /// The cost of the reserved tokens, at the price in effect when the request arrived.
     pub cost_reserved_nano_usd: u64,
@@ -171,9 +174,9 @@ pub struct SettledAttempt {
     pub prompt_tokens: u64,
     /// The number of output tokens.
     pub completion_tokens: u64,
-    /// The tokens charged to the pool and the tenants.
+    /// The number of tokens charged against the limits of the pool and of the caller's key, user and team.
     pub charged_tokens: u64,
-    /// The cost charged to the tenants.
+    /// The cost charged to the caller's key, user and team, in nano-USD.
     pub cost_nano_usd: u64,
     /// The reason why the cost may differ from the provider's bill.
     pub incomplete: Option<IncompleteReason>,
@@ -187,10 +190,10 @@ pub struct SettledAttempt {
     pub wait_us: u64,
     /// The guardrail matches in the request and the response, as types and counts, e.g. `email=redact:2`.
     pub guardrail_matches: Option<Arc<str>>,
-    /// The provider's ID for the request, with which the provider can look it up. Only set once the cluster uses the
-    /// third release.
+    /// The ID that the provider assigned to the request, for looking it up with the provider. It is `None` until the
+    /// whole cluster runs the gateway's third release or later.
     pub provider_request_id: Option<Arc<str>>,
-    /// The billing details other than token counts, or `None` if the cost is an estimate. Only set once the cluster
-    /// uses the third release.
+    /// The details besides token counts that the attempt's price depends on. It is `None` if the cost is an estimate,
+    /// and until the whole cluster runs the gateway's third release or later.
     pub billing_details: Option<super::BillingDetails>,
 }

@@ -17,12 +17,15 @@ use std::time::Duration;
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 const DAY_US: u64 = 86_400_000_000;
-/// The database keeps a batch for this long, and recognizes a retry only during that time.
+/// How long the database keeps the rows of a written batch of rejection counts, in microseconds. A retried batch is
+/// recognized as a duplicate only during this time.
 const RETENTION_US: u64 = DAY_US;
-/// Clients choose model names and tags, and each pair gets its own totals. These are the limits on pairs per day.
+/// The maximum number of distinct (model, tag) pairs per API key and day. Clients choose these values and each pair
+/// gets its own totals, so the number must be bounded. `LABELS_MAX` is the limit across all keys.
 const LABELS_PER_KEY_MAX: usize = 200;
 const LABELS_MAX: usize = 50_000;
-/// Above this many pending counts, new ones keep only their key, user and team. Above twice as many, they keep only their time.
+/// The number of in-memory counters at which new rejections are counted with less detail, to bound memory use. From
+/// this size they are counted only by time, key, user and team, and from twice this size only by time.
 const PENDING_MAX: usize = 10_000;
 /// The maximum number of rows in one statement; a power of two.
 const STATEMENT_MAX: usize = 128;
@@ -30,7 +33,8 @@ const STATEMENT_MAX: usize = 128;
 const COLUMNS: &str = "batch_id, place, created_at, quarter, session_id, key_id, user_id, team_id, model, provider, tag, rejected, \
                        unreachable";
 
-/// The report dimensions of a request that ended without a usage record. Each is `None` if it was not known yet.
+/// The attributes by which reports group a request that was never sent to a provider and so has no usage record. A
+/// field is `None` if the request ended before the value was known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct UnsentRequest {
     /// The API key.
@@ -45,7 +49,7 @@ pub struct UnsentRequest {
     pub model: Option<Arc<str>>,
     /// The target that could not be reached.
     pub provider: Option<Arc<str>>,
-    /// The request's own tag.
+    /// The reporting tag that the request itself specified, as opposed to the tag of its API key.
     pub tag: Option<Arc<str>>,
 }
 
@@ -58,7 +62,7 @@ pub enum UnsentReason {
     Unreachable,
 }
 
-/// A node's counts of unsent requests. Clones share the counts.
+/// A node's in-memory counts of requests that were rejected or could not reach a provider. Clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub struct Rejections(Arc<Mutex<PendingCounts>>);
 
@@ -67,7 +71,7 @@ type Labels = (Option<Arc<str>>, Option<Arc<str>>);
 
 #[derive(Debug, Default)]
 struct PendingCounts {
-    /// Rejected and unreachable requests by quarter hour.
+    /// The `[rejected, unreachable]` request counts, keyed by quarter-hour number and request attributes.
     counts: HashMap<(u64, UnsentRequest), [u64; 2]>,
     day: u64,
     labels: HashMap<[u8; 16], HashSet<Labels>>,
@@ -79,12 +83,13 @@ struct PendingCounts {
 pub(super) struct Batch {
     id: [u8; 16],
     counts: Vec<((u64, UnsentRequest), [u64; 2])>,
-    /// The time of the first commit whose outcome is unknown.
+    /// The time of the first attempt to commit this batch. If it is set when the batch is retried, the counts may
+    /// already be in the database.
     in_doubt_since_us: Option<u64>,
 }
 
 impl Rejections {
-    /// Counts one request at a time of the wall clock.
+    /// Counts one request that was not sent to a provider for `reason`. `at_us` is its wall-clock time in microseconds.
     pub fn count(&self, mut request: UnsentRequest, reason: UnsentReason, at_us: u64) {
         let mut pending = self.0.lock();
         pending.limit_labels(&mut request, at_us / DAY_US);
@@ -134,7 +139,8 @@ impl Rejections {
 }
 
 impl PendingCounts {
-    /// Replaces the model and the tag of a request whose key has used too many different ones today.
+    /// Replaces the request's model and tag with the placeholder `OTHER` if its API key, or all keys together, have
+    /// used too many distinct (model, tag) pairs on `day`. This bounds the number of totals that clients can create.
     fn limit_labels(&mut self, request: &mut UnsentRequest, day: u64) {
         let Some(key) = request.key else {
             *request = UnsentRequest::default();

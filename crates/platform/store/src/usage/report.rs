@@ -56,11 +56,12 @@ impl ReportFilter {
 /// The usage for one combination of a report's dimensions, such as one team in one month.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportRow {
-    /// The ID, name, day or month for each dimension. A value is empty for attempts that have none.
+    /// The row's value for each grouping dimension, in order: an ID, a name, a day or a month. A value is empty if the
+    /// attempts have none, e.g. no team.
     pub group: Vec<String>,
     /// The display name for each dimension that is a key, user or team.
     pub names: Vec<Option<String>>,
-    /// The usage totals, in which `of` and `name` are empty.
+    /// The row's usage totals. Their `of` and `name` fields are empty, because `group` and `names` identify the row.
     pub sum: UsageSum,
     /// Usage in units other than tokens. Only [`usage_charges`] fills it.
     pub quantities: Quantities,
@@ -171,7 +172,8 @@ fn columns(days: &Days, by: &[GroupBy]) -> String {
     columns.collect::<Vec<_>>().join(", ")
 }
 
-/// Wraps a query to add the names of keys, users and teams, and to cap the number of rows.
+/// Wraps the SQL query `sums` to add a name column for each key, user or team dimension in `by`, and to cap the number
+/// of rows.
 fn join_names(by: &[GroupBy], sums: &str) -> String {
     let names = by.iter().enumerate().map(|(index, by)| format!(", {} AS n{index}", by.name_sql(&format!("w{index}"))));
     format!("SELECT s.*{} FROM ({sums}) AS s LIMIT {}", names.collect::<String>(), REPORT_ROWS_MAX + 1)
@@ -240,7 +242,8 @@ fn totals_queries(
     }
 }
 
-/// Builds the query that aggregates the records of one quarter hour that fall within the period.
+/// Builds the query that aggregates the individual usage records of the quarter hour `quarter` that are within
+/// `period`. It is used when the period covers only part of that quarter hour.
 fn records_query(layout: Layout<'_>, filter: &ReportFilter, period: Period, quarter: u64, days: &Days) -> Query {
     let (condition, values) = filter.condition(9);
     let by = layout.by;

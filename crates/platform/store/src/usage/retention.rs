@@ -9,10 +9,12 @@ const DAY_US: u64 = 86_400_000_000;
 const QUARTERS_PER_DAY: u64 = 96;
 /// The maximum number of rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 5_000;
-/// The maximum time for which a quota window can be open, which is two months.
+/// The maximum number of days for which a quota window can still be counting usage (two months). Usage records that
+/// counted against a quota are kept for at least this long.
 const OPEN_DAYS: u64 = 62;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The number of runs between full scans for old records that arrived late, which makes one full scan per day.
+/// The number of cleanup runs between full table scans, which find old records that arrived late. With hourly runs,
+/// this is one full scan per day.
 const RUNS_PER_FULL_SCAN: u64 = 24;
 
 /// The retention periods in days. 0 keeps the data permanently.
@@ -48,7 +50,8 @@ struct Retention {
     database: Database,
     days: RetentionDays,
     runs: u64,
-    /// Records from before this time have already been checked.
+    /// The cutoff time of the previous cleanup run. Older records have already been checked, so only a full scan looks
+    /// at them again.
     checked_wall_us: u64,
 }
 
@@ -71,7 +74,8 @@ impl Retention {
     }
 }
 
-/// Deletes the guardrail counts for hours before `wall_us`, and the rows of processes that have counted nothing since.
+/// Deletes the hourly guardrail match counts from before `wall_us`, and the `firewall_writers` rows of gateway
+/// processes that have written no counts since then.
 pub(super) async fn remove_counts(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let hour = wall_us / 3_600_000_000;
     database.run(sql("DELETE FROM firewall_counts WHERE hour < $1").bind(hour)).await?;
@@ -100,7 +104,8 @@ pub(super) async fn remove(database: &Database, checked_wall_us: u64, wall_us: u
     Ok(removed)
 }
 
-/// Deletes the totals of UTC days that ended before `wall_us`, and the groups that have had no attempts since.
+/// Deletes the usage totals of UTC days that ended before `wall_us`, and the `usage_groups` rows that have had no usage
+/// since then.
 pub(super) async fn remove_totals(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let day = wall_us / DAY_US;
     let quarter = day * QUARTERS_PER_DAY;

@@ -16,11 +16,12 @@ const TABLES: [(&str, &str, u64); 4] = [
     ("usage_years", "first_day", QUARTERS_PER_DAY),
 ];
 
-/// Omits the groups whose parts cancel each other out.
+/// A SQL `HAVING` clause that omits groups without any usage. Such groups appear when the totals that are added and
+/// subtracted for a period cancel out.
 pub(super) const HAS_ANY: &str = "HAVING sum(calls) > 0 OR sum(cost_nano_usd) <> 0 OR sum(rejected + unreachable) > 0";
 
-/// Returns a statement whose rows (`group_id` and [`TOTAL_COLUMNS`]) add up to a period. Bind the period with
-/// [`Period::bind_quarters`].
+/// Returns a SQL query over the pre-aggregated totals tables. Summing its rows (`group_id` and [`TOTAL_COLUMNS`]) gives
+/// the usage in `period`. Bind the period with [`Period::bind_quarters`].
 pub(super) fn period_sql(period: Period) -> String {
     let [first, end] = period.interior_quarters();
     let sums = TOTAL_COLUMNS.join(", ");
@@ -40,8 +41,9 @@ pub(super) fn period_sql(period: Period) -> String {
     around.into_iter().chain(within).collect::<Vec<_>>().join(" UNION ALL ")
 }
 
-/// Returns the steps from one quarter hour to another, each as a table index and a range. A backward range is
-/// subtracted.
+/// Splits the range of quarter-hour numbers `from..to` into ranges that can be read from the coarsest possible totals
+/// tables. Each item is `(index into TABLES, start, end)`. If `start` is greater than `end`, the totals of that range
+/// must be subtracted.
 fn steps(mut from: u64, mut to: u64) -> Vec<(usize, u64, u64)> {
     let mut steps = Vec::new();
     let mut table = 0;

@@ -29,7 +29,8 @@ fn numbered_sql(rows: usize) -> String {
     format!("INSERT INTO usage_entries ({COLUMNS}) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
-/// Returns the insert statement for SQLite, which also marks whether the records' totals are written separately.
+/// Returns the SQLite statement that inserts `rows` usage records, with `?` placeholders. `is_summed` marks the records
+/// as added to the totals by the caller, so that the database does not add them again.
 fn unnumbered_sql(rows: usize, is_summed: bool) -> String {
     let row = format!("({}, {})", vec!["?"; COLUMNS.split(", ").count()].join(", "), u8::from(is_summed));
     let values = vec![row; rows].join(", ");
@@ -60,8 +61,8 @@ pub(super) async fn begin_and_insert(
     Ok(tx)
 }
 
-/// Inserts records and returns the number of new records. The database adds them to its totals unless `is_summed` is
-/// set.
+/// Inserts usage records, skipping those that already exist, and returns the number inserted. The database adds them to
+/// the usage totals, unless `is_summed` indicates that the caller does so.
 async fn insert(
     tx: &mut DbTransaction,
     rows: &[(Intent, SettledAttempt)],
@@ -156,8 +157,8 @@ pub struct UsageRow {
     pub completion_tokens: u64,
     /// The number of charged tokens.
     pub charged_tokens: u64,
-    /// The cost, which is absent in records from the release without prices. Only a correction can have a negative
-    /// cost.
+    /// The cost in nano-USD. `None` in records from the early release that had no prices. Only a correction record can
+    /// have a negative cost.
     pub cost_nano_usd: Option<i64>,
     /// The upstream's HTTP status, or 0 if none was received.
     pub http_status: u16,
@@ -255,7 +256,8 @@ pub struct LatestQuery {
 /// The maximum number of records scanned for one page, which bounds the cost of a filter that rarely matches.
 const SCANNED_MAX: u64 = 20_000;
 
-/// Returns one page of records, newest first, and the position of the next page if there may be one.
+/// Returns one page of usage records, newest first, and the cursor for the next page. The cursor is `None` if there are
+/// no more records.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

@@ -12,11 +12,13 @@ use std::path::Path;
 pub(super) struct Scan {
     /// The numbers of all segments, in order.
     pub(super) segments: Vec<u64>,
-    /// The attempts without an outcome, each with the segment that contains its intent.
+    /// The upstream attempts that have no recorded outcome, each with the number of the journal segment in which its
+    /// start was recorded.
     pub(super) open: HashMap<CallId, (UnfinishedCall, u64)>,
     /// The boot ID of the previous run.
     pub(super) last_boot_id: Option<String>,
-    /// Whether the machine has rebooted and no run since then has settled what the earlier runs left open.
+    /// Whether the machine has rebooted and no run since then has finished recovering the attempts of the earlier runs.
+    /// If so, the journal may be missing some of their records.
     pub(super) is_unsettled: bool,
 }
 
@@ -25,7 +27,8 @@ pub(super) struct Scan {
 pub struct UnfinishedCall {
     /// The recorded intent of the attempt.
     pub intent: Intent,
-    /// Whether that run was in the machine's current boot, in which case none of its later intents can be missing.
+    /// Whether the attempt was recorded since the machine's last reboot. If so, no later attempt of the same process
+    /// can be missing from the journal.
     pub same_boot: bool,
 }
 
@@ -55,7 +58,8 @@ pub(super) fn scan(dir: &Path, boot_id: &str, shipped: Position) -> Result<Scan,
     Ok(scan)
 }
 
-/// Reads one segment. Returns `false` if the segment lacked even a complete header and has been deleted.
+/// Reads the journal segment `number` into `scan`, and truncates a torn write if it is the last segment. Returns
+/// `false` if the segment did not even have a complete header and has been deleted.
 fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) -> Result<bool, JournalError> {
     let mut reader = Reader::open(dir, Position { segment: number, offset: 0 })?;
     let length = reader.length()?;
@@ -98,7 +102,8 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
     }
 }
 
-/// Checks that a crash explains the invalid data at the reader's position.
+/// Checks that the invalid data at the reader's position can be a torn write from a crash, and returns a corruption
+/// error otherwise.
 ///
 /// Without a reboot, a killed process leaves at most one partial record. After a machine failure, unsynced data can
 /// contain anything. Invalid data before an offset that a later record marks as synced is always corruption.

@@ -120,7 +120,8 @@ impl Reader {
         Ok(self.file.metadata().map_err(|source| JournalError::io(&self.path, source))?.len())
     }
 
-    /// Returns the next record, which must end at or before `limit`. Returns `None` once `limit` is reached.
+    /// Returns the next record, which must end at or before the offset `limit`, and how many bytes of the segment were
+    /// known to be on disk when it was written. Returns `None` once `limit` is reached.
     pub(super) fn next(&mut self, limit: u64) -> Result<Option<(Record, u64)>, JournalError> {
         if self.offset >= limit {
             return Ok(None);

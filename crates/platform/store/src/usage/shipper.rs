@@ -20,10 +20,12 @@ use std::time::Duration;
 
 /// The maximum number of records in one transaction.
 const BATCH_MAX: usize = 4_096;
-/// The time for which records accumulate between runs, because a transaction costs more than its rows.
+/// The interval at which journal records are written to the database. Records are batched for this long because the
+/// overhead of a transaction is larger than the cost of its rows.
 const SHIP_INTERVAL: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// The interval between checks of the position stored in the database.
+/// How often the shipper rereads its journal position from the database, in microseconds. The check detects a database
+/// that was restored from an older dump.
 const CHECK_INTERVAL_US: u64 = 2_000_000;
 
 /// An error that prevents shipping. The records remain in the journal.
@@ -41,14 +43,15 @@ pub enum ShipError {
     PositionChanged,
 }
 
-/// The job that ships a journal's records to the database. Each journal has one shipper, which starts after the open
-/// attempts of earlier runs are written off.
+/// The background job that copies ("ships") usage records from the node's journal to the database. Each journal has one
+/// shipper, which starts after crash recovery has closed the unfinished attempts of earlier runs.
 pub struct Shipper {
     journal: Journal,
     database: Database,
     /// The position before which every record is either in the database or lost.
     position: Position,
-    /// The last known position in the database, or `None` if the database has no position for this journal.
+    /// The journal position that the database stored when it was last read or written, or `None` if the database has no
+    /// position for this journal.
     in_database: Option<Position>,
     /// The time at which the position in the database was last checked. It is `None` after a failure.
     checked_us: Option<u64>,
@@ -112,7 +115,8 @@ impl Shipper {
         shipped
     }
 
-    /// Reads the position from the database and rewinds to it if necessary.
+    /// Reads the journal position that the database has stored, and continues from there if it is not the expected one,
+    /// e.g. after a restore from an older dump. Records a gap if the journal no longer reaches back that far.
     async fn sync_position(&mut self) -> Result<(), ShipError> {
         let shipped = position_table::load(&self.database, self.journal.id()).await?;
         let stored_position = shipped.map(|shipped| shipped.position);
@@ -134,7 +138,8 @@ impl Shipper {
         Ok(())
     }
 
-    /// Skips to the first remaining segment, and records a gap for the lost records before it.
+    /// Advances the position to `first`, the oldest journal segment that still exists. The records in the deleted
+    /// segments are lost, so the period since `from_wall_us` is recorded as a gap in the usage data.
     async fn skip(&mut self, first: u64, from_wall_us: u64) -> Result<(), ShipError> {
         let at = Position { segment: first, offset: 0 };
         let to_wall_us = blocking::in_place(|| self.first_call_from(at))?.unwrap_or_else(base::clock::wall_us);
@@ -197,7 +202,8 @@ impl Shipper {
         Ok(shipped)
     }
 
-    /// Reads one batch. Returns the position after the batch and a reader that continues from there.
+    /// Reads the next batch of journal records, up to `end`, into `self.batch` and `self.decisions`. Returns the
+    /// position after the batch and a reader to continue with, which is `None` at the end of a segment.
     fn read(&mut self, end: Position) -> Result<(Position, Option<Reader>), JournalError> {
         self.batch.clear();
         self.decisions.clear();
@@ -231,7 +237,8 @@ impl Shipper {
         Reader::open(dir, self.position)
     }
 
-    /// Injects duplicate records, as a projection that does not deduplicate by ID would.
+    /// Inserts a duplicate of each usage record in the batch if the `repeat-rows` fault is enabled. Fault-injection
+    /// tests use this to simulate a shipper that does not deduplicate by ID.
     #[cfg(feature = "sabotage")]
     async fn inject_duplicates(&self) -> Result<(), ShipError> {
         if !base::faults::is_enabled("repeat-rows") {

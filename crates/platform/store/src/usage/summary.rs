@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The maximum number of tokens that one attempt adds to the totals.
 pub(super) const TOKENS_MAX: u64 = 1_000_000_000_000;
-/// The maximum cost that one attempt adds to the totals: $10,000, which is more than ten million tokens of the most
-/// expensive models cost.
+/// The cap on the cost that one attempt adds to the usage totals, in nano-USD ($10,000). Even ten million tokens of the
+/// most expensive model cost less than this.
 pub(crate) const COST_MAX: u64 = 10_000_000_000_000;
 const DAY_US: u64 = 86_400_000_000;
 
@@ -141,7 +141,8 @@ impl GroupBy {
         }
     }
 
-    /// Returns whether results are sorted by descending size instead of by time.
+    /// Returns whether a report grouped by this dimension is sorted by descending usage. Reports by day or month are
+    /// sorted by time instead.
     fn is_sorted_by_size(self) -> bool {
         !matches!(self, Self::Day | Self::Month)
     }
@@ -150,8 +151,8 @@ impl GroupBy {
 /// The totals of a group of usage records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageSum {
-    /// The ID of the key, user, team or session, or else the name, day or month. It is empty for attempts that have no
-    /// such value.
+    /// The value that the records are grouped by: the ID of a key, user, team or session, the name of a model, provider
+    /// or tag, or a day or month. It is empty for attempts that have no such value.
     pub of: String,
     /// The name of the key, user or team.
     pub name: Option<String>,
@@ -169,7 +170,8 @@ pub struct UsageSum {
     pub completion_tokens: u64,
     /// The number of charged tokens.
     pub charged_tokens: u64,
-    /// The cost of the usage that had a price. Corrections of a closed month can make it negative.
+    /// The cost in nano-USD, excluding usage that had no price. It can be negative if the group includes corrections
+    /// for a closed accounting month.
     pub cost_nano_usd: i64,
     /// The number of attempts whose cost may differ from the provider's bill.
     #[serde(default)]
@@ -200,7 +202,8 @@ impl UsageSum {
         self.calls > 0 || self.cost_nano_usd != 0
     }
 
-    /// Returns only the counts of unsent requests, if there are any.
+    /// Returns a copy of these totals that contains only the `rejected` and `unreachable` counts, or `None` if both are
+    /// zero.
     pub(super) fn unsent(&self) -> Option<Self> {
         let Self { rejected, unreachable, .. } = *self;
         (rejected > 0 || unreachable > 0).then(|| Self { rejected, unreachable, ..Self::empty_like(self) })
@@ -277,7 +280,8 @@ pub async fn usage_sums(
     Ok(sums)
 }
 
-/// Builds a query on the session totals, which cover all attempts and are ordered by time.
+/// Builds a report query on the `usage_sessions` totals table, which covers all attempts and is ordered by time. Rows
+/// are summed by `columns` first and then grouped by the SQL expression `group_column`.
 fn sessions_query(group_column: &str, columns: &str, period: Period) -> Query {
     let inside = period_condition("quarter");
     let added_up = sum_columns_sql(&TOTAL_COLUMNS);
@@ -299,7 +303,8 @@ fn groups_query(by: GroupBy, period: Period) -> Query {
     period.bind_quarters(dynamic_sql(text))
 }
 
-/// Builds the query that aggregates the records of one quarter hour that fall within the period.
+/// Builds the query that aggregates the individual usage records of the quarter hour `quarter` that are within
+/// `period`. It is used when the period covers only part of that quarter hour.
 fn records_query(by: GroupBy, period: Period, quarter: u64) -> Query {
     let text = format!(
         "SELECT s.*, {name} AS name FROM (SELECT {what} AS what, {sums} \
@@ -401,7 +406,8 @@ pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
     })
 }
 
-/// Returns the start of the quarter hour of each key's last attempt, in wall-clock microseconds.
+/// Returns the time at which each of `keys` was last used, rounded down to a quarter hour, in wall-clock microseconds.
+/// Keys without recorded usage are omitted.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

@@ -9,10 +9,11 @@ use crate::db::sql::dynamic_sql;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-/// The tag that replaces tags beyond the limit.
+/// The placeholder that replaces a request's reporting tag once the daily limit on distinct tags has been reached.
 pub(super) const OTHER: &str = "other";
 const TAGS_PER_KEY_MAX: usize = 100;
-/// The maximum number of tags across all keys, which bounds memory use to a few megabytes.
+/// The maximum number of distinct reporting tags per day across all API keys, which bounds memory use to a few
+/// megabytes.
 const TAGS_MAX: usize = 50_000;
 /// The maximum number of keys in one query; a power of two.
 const KEYS_MAX: usize = 1_024;
@@ -47,8 +48,8 @@ impl TagLimit {
     }
 }
 
-/// Assigns the key's tag to each record without a tag. Each key is looked up only once, because many records share a
-/// few keys.
+/// Sets the reporting tag of each usage record that has none to the default tag of its API key. Each key is looked up
+/// only once, because many records share a few keys.
 pub(super) async fn apply_key_tags(
     tx: &mut DbTransaction,
     rows: &mut [(Intent, SettledAttempt)],
@@ -64,7 +65,8 @@ pub(super) async fn apply_key_tags(
     Ok(())
 }
 
-/// Returns the default tags of the keys that have one.
+/// Returns the default reporting tag of each of `keys`: the key's own tag, or else the tag of its user or team. Keys
+/// without a default tag are omitted.
 pub(super) async fn load_key_tags(
     tx: &mut DbTransaction,
     keys: BTreeSet<[u8; 16]>,

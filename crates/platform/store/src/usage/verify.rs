@@ -25,7 +25,7 @@ pub struct Difference {
     pub scope: Scope,
     /// The type of quota.
     pub kind: QuotaKind,
-    /// The window's number.
+    /// The index of the quota window, e.g. the number of the day for a daily quota.
     pub window: u64,
     /// The amount that the ledger counted for completed requests, or `None` if the ledger has no such window.
     pub ledger: Option<u64>,
@@ -37,7 +37,8 @@ pub struct Difference {
 
 type WindowKey = (Scope, QuotaKind, u64);
 
-/// Compares the two open windows of each quota. The following are skipped:
+/// Compares the ledger's quota counters (`totals`) with the sums of the usage records in the database, for the current
+/// and the previous window of each quota. The following are skipped:
 ///
 /// - Lifetime quotas, because their earliest records may have been deleted.
 /// - Windows that started before the tenant's time zone was changed.
@@ -91,11 +92,13 @@ fn differences(mut rows: BTreeMap<WindowKey, u64>, totals: Vec<QuotaTotal>) -> C
     compared
 }
 
-/// The windows that are based on the cluster's days, each with the SQL expression for a record's window number.
+/// The quota windows that start at midnight in the cluster's time zone, each with the SQL expression that gives a usage
+/// record's window number.
 const DAY_BASED_WINDOWS: [(QuotaWindow, &str); 3] =
     [(QuotaWindow::Day, "day"), (QuotaWindow::Week, "(day + 3) / 7"), (QuotaWindow::Month, "month")];
 
-/// Sums the records by window for one type of scope, for every quota unit.
+/// Adds the usage records of the current and the previous day, week or month (`window`) to `sums`, for each key, user
+/// or team of the type `scope_kind`. Tokens, cost and requests are summed separately.
 async fn sum(
     database: &Database,
     scope_kind: ScopeKind,
@@ -127,8 +130,8 @@ async fn sum(
     Ok(())
 }
 
-/// Sums the records that were counted by quarter hour: for hourly quotas, and for all quotas of tenants with their own
-/// time zone.
+/// Adds the usage records to `sums` for the quota windows that must be derived from a record's quarter hour. These are
+/// hourly quotas, and all periodic quotas of keys, users and teams that have their own time zone.
 async fn sum_quarters(
     database: &Database,
     scope_kind: ScopeKind,
@@ -185,7 +188,8 @@ fn column_alias(kind: QuotaKind) -> String {
     format!("quota_{}", kind.number())
 }
 
-/// Returns the SQL that sums each quota's unit over the records that counted against that quota.
+/// Returns one SQL sum expression per quota in `kinds`. Each sums the tokens, cost or requests of the usage records
+/// that counted against that quota.
 fn amounts(scope_kind: ScopeKind, kinds: &[QuotaKind]) -> String {
     let sums = kinds.iter().map(|&kind| {
         let amount = match kind.unit() {

@@ -46,7 +46,7 @@ struct State {
 
 #[derive(Clone, Copy)]
 struct Segment {
-    /// The number of intents in the segment whose attempts have not ended.
+    /// The number of upstream attempts whose start is recorded in this segment and that have no outcome yet.
     open: u64,
     /// The last known time at which the segment was written. For the current segment, this is its creation time.
     last_boot_us: u64,
@@ -55,7 +55,8 @@ struct Segment {
 }
 
 impl Writer {
-    /// Creates a writer with a new segment. `old` lists the existing segments, each with its number of open intents.
+    /// Creates a writer that appends to a new journal segment. `old` lists the existing segments as `(segment number,
+    /// number of unfinished attempts)`.
     pub(super) fn new(
         dir: &Path,
         options: &JournalOptions,
@@ -92,7 +93,8 @@ impl Writer {
         self.state.lock().position
     }
 
-    /// Writes an intent and returns the number of its segment.
+    /// Writes the record for the start of an upstream attempt, and returns the number of the segment that contains it.
+    /// Pass this number to `end_call`.
     pub(super) fn start_call(&self, write: RecordRef<'_>) -> io::Result<u64> {
         let mut state = self.state.lock();
         self.append(&mut state, write, None)?;
@@ -101,7 +103,8 @@ impl Writer {
         Ok(segment)
     }
 
-    /// Writes the outcome and the decision of an attempt whose intent is in `segment`.
+    /// Writes the outcome of an upstream attempt, and its `decision` if there is one. `segment` is the segment number
+    /// that `start_call` returned for the attempt.
     pub(super) fn end_call(&self, write: RecordRef<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         self.append(&mut state, write, decision)?;
@@ -190,7 +193,8 @@ impl Writer {
         self.wake.notify_all();
     }
 
-    /// Deletes the segments before `shipped` that are no longer needed, and returns their number.
+    /// Deletes journal segments that have been written to the database (those before `shipped`) and are no longer
+    /// needed. Returns how many were deleted.
     ///
     /// A segment is deleted if its last record is old enough and the later segments fill the retained size. Neither the
     /// segment nor its successor may have an open attempt, because the attempts of one quota slice are accounted for
@@ -249,7 +253,7 @@ impl State {
     }
 }
 
-/// Creates a segment with its header and syncs it to disk.
+/// Creates a journal segment file, writes its header and syncs it to disk. Returns the file and its length in bytes.
 fn create_segment(dir: &Path, segment: u64, boot_id: &str, buffer: &mut Vec<u8>) -> io::Result<(Arc<File>, u64)> {
     let path = segment::path(dir, segment);
     let file = OpenOptions::new().create_new(true).append(true).open(&path)?;

@@ -10,17 +10,18 @@ use std::time::Duration;
 use store::batches::Id;
 use store::identity::parse_id;
 
-/// The timeouts for calls that transfer data, and for all other calls.
+/// The timeout for calls to other nodes that transfer data. All other calls use `SIGNAL_TIMEOUT`.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A call to another node about batch files. Its arguments are part of its wire name.
+/// An RPC to another node about batch files. Its arguments are encoded in the request name that `name` returns.
 pub(super) trait FileCall: Copy {
     /// The type that the responder sends and the caller receives.
     type Response: ResponseBody;
     const TIMEOUT: Duration;
 
-    /// Returns the call's wire name, which older releases depend on.
+    /// Returns the request name that identifies this call and its arguments on the wire. The format must stay stable,
+    /// because older releases depend on it.
     fn name(self) -> String;
 
     /// Encodes the body of the response to this call.
@@ -65,7 +66,7 @@ impl ResponseBody for Listing {
     }
 }
 
-/// Stores a piece, which is the request's body.
+/// Asks a node to store the request body as a chunk. The fields are the file ID and the chunk number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PutCall(pub(super) Id, pub(super) u64);
 
@@ -78,7 +79,7 @@ impl FileCall for PutCall {
     }
 }
 
-/// Reads a piece.
+/// Asks a node for the content of a chunk. The fields are the file ID and the chunk number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GetCall(pub(super) Id, pub(super) u64);
 
@@ -91,7 +92,7 @@ impl FileCall for GetCall {
     }
 }
 
-/// Deletes all pieces of a file.
+/// Asks a node to delete all chunks of the file with this ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RemoveCall(pub(super) Id);
 
@@ -104,7 +105,7 @@ impl FileCall for RemoveCall {
     }
 }
 
-/// Lists the pieces that the node has.
+/// Asks a node for the list of chunks that it stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ListCall;
 
@@ -117,7 +118,7 @@ impl FileCall for ListCall {
     }
 }
 
-/// Makes the node poll for batches immediately.
+/// Asks a node to poll the database for new or stopped batches immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LookCall;
 
@@ -130,7 +131,7 @@ impl FileCall for LookCall {
     }
 }
 
-/// Checks only that the node responds.
+/// A ping that only checks whether a node responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PresentCall;
 

@@ -34,7 +34,7 @@ pub(super) type LineResponses = HashMap<u64, (StatusCode, Bytes)>;
 pub(super) enum ProviderBatchStatus {
     Running,
     Ended(LineResponses),
-    /// No line has run. The value is the reason.
+    /// The provider failed the whole batch without running any request. The string gives the reason.
     Failed(String),
 }
 

@@ -13,31 +13,34 @@ use std::time::Duration;
 use store::batches::Batch;
 use store::identity::{Caller, SessionTerms};
 
-/// Batch lines leave `1 / HEADROOM_DIVISOR` of a caller's concurrency limit free.
+/// Batch requests leave `1 / HEADROOM_DIVISOR` of a caller's concurrency limit free for the caller's other requests.
 const HEADROOM_DIVISOR: u64 = 4;
 
-/// The suffix that is appended to a model's name to form the name of its batch service pool.
+/// The suffix that is appended to a model's name to form the name of the ledger pool for requests that are forwarded to
+/// a provider's batch API.
 const SERVICE_POOL_SUFFIX: &str = "@batch-service";
 
-/// The maximum request duration that the ledger assumes for a pool that sends no upstream requests.
+/// The maximum request duration that is registered in the ledger for a provider batch API pool, in microseconds. It is
+/// a nominal value, because such a pool only reserves budget and sends no direct upstream requests.
 const SERVICE_REQUEST_US_MAX: u64 = 60_000_000;
 
 impl Admission {
-    /// Returns the name of the pool in which batch lines reserve budget while a provider's batch service processes
-    /// them.
+    /// Returns the name of the ledger pool in which batch requests for `model` reserve budget while a provider's batch
+    /// API processes them.
     ///
     /// The pool has no limits because these lines use none of the model's capacity.
     pub fn service_pool(model: &str) -> Arc<str> {
         format!("{model}{SERVICE_POOL_SUFFIX}").into()
     }
 
-    /// Returns whether `label` is the name of a batch service pool.
+    /// Returns whether `label` names a ledger pool for requests that are forwarded to a provider's batch API (see
+    /// `service_pool`).
     pub fn is_service_pool(label: &str) -> bool {
         label.ends_with(SERVICE_POOL_SUFFIX)
     }
 
-    /// Creates the model's batch service pool in the ledger if it is missing. Lines for the pool are temporarily
-    /// rejected until it exists.
+    /// Creates the ledger pool for `model`'s requests to a provider's batch API, if it does not exist yet. Until it
+    /// exists, such requests are rejected with a retryable error.
     pub async fn open_service_pool(&self, model: &str) {
         let pool = Self::service_pool(model);
         let Some(shared) = self.shared.as_ref().filter(|_| !self.has_pool(&pool)) else { return };
@@ -74,7 +77,8 @@ impl Admission {
         Ok(session)
     }
 
-    /// Returns whether another batch line leaves enough of the tenants' limits for other requests.
+    /// Returns whether another batch request can start and still leave enough of the caller's limits (`tenants`) for
+    /// non-batch requests.
     ///
     /// Tenant limits reject requests instead of queueing them. Batch lines therefore leave half of each burst, a
     /// quarter of the concurrency limit and half of each remaining quota.
@@ -94,8 +98,8 @@ impl Admission {
         tenants.is_empty() || leader.with_state(|state| tenants.iter().all(|limits| has_room(state, limits)))
     }
 
-    /// Returns the tightest of the tenants' budgets and the amount that it allows within `time`, including resets.
-    /// Returns `None` if there is no budget.
+    /// Finds the budget among `tenants` that allows the least spend within the next `time`, counting any budget resets
+    /// in that period. Returns the budget's owner and that amount in nano-USD, or `None` if there is no budget.
     pub fn budget_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
         let available_budget = |limits: &TenantLimits, kind: QuotaKind, limit: u64| {
             let headroom = self.quota_headroom(limits, kind)?;

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use store::usage::decisions::{ReachedLimit, ReachedLimitOwner, RejectionDetails};
 
 impl Admission {
-    /// Returns the limit that requests are waiting for in the first of `pools` that has such a limit. `pools` contains
-    /// the model's pool and the target's pool.
+    /// Returns the pool limit that rejected or delayed a request, for its decision record. `pools` names the model's
+    /// pool and the target's pool, and the first one with a limit for `dimension` is used. Without a dimension, the
+    /// limit closest to exhaustion is used.
     pub fn binding_pool_limit(&self, pools: &[Arc<str>], dimension: Option<Dimension>) -> Option<ReachedLimit> {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
@@ -45,8 +46,8 @@ impl Admission {
         }
     }
 
-    /// Returns the limits that apply to `scope`. A schedule or a recent change can override the request's
-    /// `request_limits` copy.
+    /// Returns the limits that are currently in effect for `scope`. These are the ledger's limits, which reflect
+    /// schedules and recent changes, unless the copy that the request carries (`request_limits`) is newer.
     pub(crate) fn active_limits(&self, scope: Scope, request_limits: Option<&TenantLimits>) -> Option<TenantLimits> {
         let known = || self.shared.as_ref()?.leader()?.with_state(|state| state.tenant_limits(scope));
         newest_limits(known().as_ref(), request_limits)
@@ -71,7 +72,8 @@ impl Admission {
     }
 }
 
-/// Returns the ledger's limits, unless the request carries a newer version.
+/// Returns the newer of two copies of a tenant's limits: `known` from the ledger, and `request_limits` from the
+/// request. Prefers `known` if they have the same version.
 fn newest_limits(known: Option<&TenantLimits>, request_limits: Option<&TenantLimits>) -> Option<TenantLimits> {
     known
         .filter(|known| request_limits.is_none_or(|request_limits| !request_limits.is_newer_than(known.version)))

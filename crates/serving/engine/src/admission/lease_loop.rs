@@ -43,7 +43,8 @@ impl SharedAdmission {
         paced.abort();
     }
 
-    /// Donates the overflow of this node's shares to the common parts of their pools.
+    /// Gives the capacity that this node's fixed shares of `fair_share` pools have left unused back to each pool's
+    /// common capacity, which all nodes draw from.
     fn donate_overflow(&self) {
         let Some(leader) = self.leader() else { return };
         let now = leader.stamp();
@@ -54,8 +55,8 @@ impl SharedAdmission {
         }
     }
 
-    /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
-    /// the process's capacity.
+    /// Returns whether an operator has fenced this process, which declares it dead and gives its reserved capacity to
+    /// other nodes. If so, also makes this node leave the cluster.
     fn is_fenced(&self) -> bool {
         let (Some(leader), lease_id) = (self.leader(), self.lock().holder.lease_id()) else { return false };
         let now = leader.with_state(|state| (state.node_status(lease_id.node), state.lease_id(lease_id.node)));

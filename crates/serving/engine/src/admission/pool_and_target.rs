@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for the second admission while the first is held. It is part of the time between admission and sending,
-/// so it cannot grow with network latency.
+/// The timeout for acquiring the second of a request's two permits (model pool and target) while the first is held. The
+/// first permit expires quickly, so this timeout cannot grow with network latency.
 const SECOND_ADMISSION_TIMEOUT: Duration = Duration::from_millis(40);
 
 /// The targets that a request can be sent to.
@@ -78,7 +78,9 @@ impl Admission {
         }
     }
 
-    /// Requests the capacity of the pool and of the target in one message, until both are granted at the same time.
+    /// Acquires the permits for the model's pool and for the target by requesting both in one message to the leader,
+    /// and retries until it holds both at the same time. It is used when the leader is too far away for sequential
+    /// requests.
     async fn admit_together(
         &self,
         shared: &Arc<SharedAdmission>,
@@ -164,7 +166,8 @@ impl Admission {
     }
 }
 
-/// Combines the permits of a pool and its target. The result counts as local only if both permits are local.
+/// Merges the permits for a model's pool and its target into one. The admission path is `Local` only if both permits
+/// were granted locally.
 fn combine_permits(
     pool: AdmissionPermit,
     target: AdmissionPermit,
@@ -182,7 +185,8 @@ fn combine_permits(
     both
 }
 
-/// Returns the same request for the pool of its target. The caller's limits are charged once, with the model's pool.
+/// Returns a copy of `pool_request` that reserves from the target's own `pool` instead. The copy omits the caller's
+/// limits, because those are already charged with the model's pool.
 fn target_request(pool: Arc<str>, pool_request: &AdmissionRequest) -> AdmissionRequest {
     let request = Request { tenants: Arc::new([]), ..pool_request.request.clone() };
     AdmissionRequest { pool, request, ..pool_request.clone() }

@@ -12,14 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum time that a request waits for the ledger to record its provider's rejection. Three measured round trips
-/// are added to it.
+/// The maximum time that a request waits for the ledger to record that its provider rate limited it. The timeout is
+/// extended by three measured round trips.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The remaining capacity is reported only when it is below `1 / LOW_CAPACITY_DIVISOR` of the limit.
+/// A provider's remaining rate limit capacity is reported to the ledger only when it is below `1 /
+/// LOW_CAPACITY_DIVISOR` of the limit.
 const LOW_CAPACITY_DIVISOR: u64 = 8;
 
-/// The ledger may overestimate the remaining capacity by `1 / TOLERANCE_DIVISOR` of the limit.
+/// A provider's remaining rate limit capacity is not reported if the ledger's estimate exceeds it by no more than `1 /
+/// TOLERANCE_DIVISOR` of the limit.
 ///
 /// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
 /// refill that accrued in the meantime.
@@ -72,7 +74,8 @@ async fn propose(shared: Arc<SharedAdmission>, op: Op) {
     }
 }
 
-/// Returns the limits and remaining capacities in a provider's report that are new to the ledger, if there are any.
+/// Reduces a provider's `observed` rate limit report to what the ledger does not know yet, or returns `None` if nothing
+/// is new. `known` holds the ledger's `(limit, remaining capacity)` for each rate.
 fn unreported_changes(
     observed: ProviderReport,
     known: ByRate<(Option<BucketLimit>, Option<u64>)>,

@@ -6,7 +6,7 @@ use ledger::model::{Spend, TenantLimits};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// An unused admission that is exchanged for a new one.
+/// An admission permit that expired before its request was sent, and that is about to be replaced by a new one.
 ///
 /// It is released under the same lock as the new one is requested, so both reach the leader in one message and no other
 /// request can take the capacity in between. Clones share it.
@@ -14,13 +14,14 @@ use std::sync::Arc;
 pub struct ExpiredAdmission(Arc<Mutex<Option<AdmissionPermit>>>);
 
 impl ExpiredAdmission {
-    /// Wraps an admission whose request the upstream has not processed.
+    /// Wraps a permit whose request the upstream has not processed, so that its reservation is refunded in full.
     pub fn new(mut admitted: AdmissionPermit) -> Self {
         admitted.mark_unprocessed();
         Self(Arc::new(Mutex::new(Some(admitted))))
     }
 
-    /// Releases the capacity, unless that was already done. The caller holds the lease holder's lock.
+    /// Releases the expired permit's capacity back to `holder`, including that of its target permit. Does nothing if it
+    /// was already released.
     pub(super) fn release(&self, holder: &mut LeaseHolder) {
         let mut next = self.0.lock().take();
         while let Some(mut admitted) = next {
@@ -33,7 +34,8 @@ impl ExpiredAdmission {
 }
 
 impl Admission {
-    /// Returns whether a request needs more than half the burst of a rate limit of its pool or its caller.
+    /// Returns whether replacing an expired permit for `spend` would be slow, because the request needs more than half
+    /// the burst capacity of a rate limit of `pool` or `tenants`.
     ///
     /// Nothing is refunded to a bucket that was full (rule f), so renewing such a request would have to wait for the
     /// bucket to refill.

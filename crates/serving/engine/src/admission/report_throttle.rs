@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The interval at which a provider's remaining capacity is reported to the ledger. It is not a timeout.
+/// The minimum interval between reports of a provider's remaining rate limit capacity to the ledger. It throttles
+/// writes to the Raft log and is not a timeout.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The time of the last report to the ledger for each provider.

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use store::usage::{Intent, Journal, JournalError, RecoveredCalls};
 
-/// The totals for the upstream requests of one reservation, which covers either a single request or a quota slice.
+/// The totals that the journal recorded for the upstream requests of one ledger reservation. A reservation covers
+/// either a single request or a block of quota that the node used for many requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ReservationTotals {
     request_count: u64,
@@ -17,22 +18,26 @@ struct ReservationTotals {
 }
 
 impl ReservationTotals {
-    /// Returns whether the reservation was for a single recorded request, in which case no request can be missing.
+    /// Returns whether the journal has exactly one request for this reservation, and that request reserved all of the
+    /// `charged` tokens. If so, no other request can be missing from the journal.
     fn is_complete(&self, charged: Spend) -> bool {
         self.request_count == 1 && self.tokens_reserved == charged.tokens
     }
 }
 
-/// The usage of earlier incarnations, as recorded in the journal.
+/// The usage that the journal recorded for this node's earlier process runs (incarnations). It is used after a restart
+/// to correct what the ledger charged for them.
 #[derive(Default)]
 pub(super) struct PastUsage {
     reservations: HashMap<(Incarnation, u64), ReservationTotals>,
-    /// The tokens that had been spent when the last request started, per lease and pool.
+    /// For each (process run, lease epoch, pool), the total number of tokens that had been used from the lease when its
+    /// last recorded request started.
     spent: HashMap<(Incarnation, Epoch, Arc<str>), u64>,
 }
 
 impl PastUsage {
-    /// Reads the journal entries of the incarnations that the ledger has charged.
+    /// Reads from the journal the usage of every earlier process run (incarnation) that appears in `charged` or
+    /// `losses`, which list what the ledger charged when those runs ended.
     pub(super) fn read(
         journal: &Journal,
         recovered: &RecoveredCalls,
@@ -67,7 +72,8 @@ impl PastUsage {
         calls.used.cost_nano_usd = calls.used.cost_nano_usd.saturating_add(used.cost_nano_usd);
     }
 
-    /// Returns the actual usage of a reservation that was charged when its incarnation ended.
+    /// Returns the actual usage of reservation `seq` of an earlier process run, for which the ledger charged the full
+    /// amount `charged`. `is_whole` is whether the journal is known to be complete.
     ///
     /// Returns the full charge if the journal might be incomplete. That charge is final, because a later restart has no
     /// more information.
@@ -80,7 +86,8 @@ impl PastUsage {
         }
     }
 
-    /// Returns the tokens that the ledger charged but that no recorded request accounts for, per incarnation and pool.
+    /// Returns the pool tokens that the ledger charged when earlier process runs ended (`losses`), but that no request
+    /// in the journal accounts for. The result is keyed by process run and pool name.
     pub(super) fn unaccounted_tokens<'a>(&self, losses: &'a [Loss]) -> BTreeMap<(Incarnation, &'a str), u64> {
         let mut tokens = BTreeMap::new();
         for loss in losses {

@@ -19,7 +19,7 @@ use store::identity::SessionTerms;
 pub struct Session {
     /// The session's name.
     pub name: Arc<str>,
-    /// The terms that limit the session's usage.
+    /// The session limits that are configured for the request's API key, user and team.
     pub terms: SessionTerms,
     /// The session's limits, followed by the limits of its parent sessions.
     pub tenants: Vec<TenantLimits>,
@@ -124,8 +124,8 @@ impl Admission {
         Some((display_name(&session).into(), hex::encode(scope.id)))
     }
 
-    /// Marks a quota that rejected a request as exhausted, so that its watchers get the same alert as for a fully used
-    /// quota.
+    /// Marks the quota that just rejected a request as exhausted, so that the same alert is raised as for a fully used
+    /// quota. Does nothing for rate limits and session quotas.
     ///
     /// The remaining amount is either too small or reserved.
     pub fn record_quota_rejection(&self, scope: Scope, dimension: Dimension) {
@@ -134,8 +134,8 @@ impl Admission {
         }
     }
 
-    /// Records that a request got a final rejection because a quota has too little left. This is recorded once per
-    /// quota window.
+    /// Marks the quota `kind` of `scope` as exhausted in the ledger, after it rejected a request because too little was
+    /// left. This happens at most once per quota window.
     pub fn record_exhausted(&self, scope: Scope, kind: QuotaKind) {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return };
         if leader.with_state(|state| !state.has_release(2) || state.is_exhausted(scope, kind)) {
@@ -170,8 +170,8 @@ fn session_start_params(key: [u8; 16], terms: SessionTerms) -> SessionStart {
     SessionStart { key, per_day: terms.per_day, wall_us: clock::wall_us(), ..SessionStart::default() }
 }
 
-/// Returns the limits that the ledger enforces for a session, unless this node has a newer version of the API key's
-/// limits.
+/// Returns the limits that the ledger has stored for the session, or `limits` if the ledger has none or only an older
+/// version.
 ///
 /// The ledger's limits include those that the client requested when the session started.
 fn active_limits(state: &State, limits: TenantLimits) -> TenantLimits {
@@ -179,7 +179,8 @@ fn active_limits(state: &State, limits: TenantLimits) -> TenantLimits {
     known.filter(|known| known.version >= limits.version).unwrap_or(limits)
 }
 
-/// Starts a session. Returns `None` if the API key has reached its daily session limit.
+/// Starts a session in the ledger and returns its scope as a one-element list. Returns `None` if the API key has
+/// reached its daily session limit.
 ///
 /// The day's shared session starts first, because it counts the key's sessions.
 async fn start_session(
@@ -209,8 +210,8 @@ async fn start_session(
     }
 }
 
-/// Hashes a session name into its part of the session's scope. The first bit is set to distinguish named sessions from
-/// daily sessions.
+/// Hashes a session name to the 8 bytes that identify the session within its API key's scope. The top bit is set to
+/// distinguish named sessions from the key's default session for each day.
 pub(super) fn hash(name: &str) -> [u8; 8] {
     let digest = Sha256::digest(name.as_bytes());
     let mut hash = [0; 8];

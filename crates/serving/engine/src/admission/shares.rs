@@ -11,24 +11,26 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-/// The shares that this node owns, and their location on disk.
+/// This node's shares of pool capacity, and the directory in which they are persisted. A share is the part of a pool's
+/// limits that the node may use on its own when it is cut off from the cluster.
 pub(super) struct Shares {
     dir: PathBuf,
     node: NodeId,
     stored: OwnShares,
-    /// The version of the pools that has been fully applied.
+    /// The version of the ledger's pool settings whose share changes have all been applied. `None` if nothing has been
+    /// applied yet or a change is still deferred.
     applied_version: Option<u64>,
     /// Whether the node has started to use the shares on its disk.
     is_active: bool,
-    /// The time until which the node waits for the ledger before it uses the shares on disk. A fenced node no longer
-    /// owns any shares, but only the ledger records that.
+    /// The time until which a starting node waits to reach the ledger before it uses the shares stored on its disk. The
+    /// stored shares may be invalid, because only the ledger records whether the node was fenced and lost them.
     ledger_wait_until: BootTime,
 }
 
-/// The ledger's view of a pool for this node.
+/// A pool's settings and this node's share of its capacity, as read from the ledger.
 struct PoolFromLedger {
     pool: OwnPool,
-    /// The share version that the ledger is waiting for the node to write to disk.
+    /// The version of a share change that the node must write to disk and acknowledge to the ledger, if one is pending.
     version: Option<u64>,
 }
 
@@ -50,7 +52,8 @@ impl Shares {
         })
     }
 
-    /// Applies the shares on disk to the lease holder.
+    /// Passes the pools, degraded modes and shares that are stored on disk to the lease holder, which admits requests
+    /// with them.
     fn apply_stored(&self, shared: &SharedAdmission) {
         shared.with_state(|state| {
             state.register_pools(self.stored.pools_version, &self.stored.pools);
@@ -100,8 +103,8 @@ impl Shares {
         self.applied_version = all_fit.then_some(version);
     }
 
-    /// Returns the pools to write to disk, and whether they include all of the ledger's changes. A share with fewer
-    /// permits than are currently in use is deferred.
+    /// Returns the pool settings to write to disk, and whether they include all of the ledger's changes. A new share is
+    /// deferred if it allows fewer concurrent requests than are running now.
     fn pools_to_store(&self, shared: &SharedAdmission, from_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
         let mut all_fit = true;
         let owned = self.owned_shares();
@@ -118,7 +121,7 @@ impl Shares {
         (pools, all_fit)
     }
 
-    /// Returns each pool on disk with the node's share, if it has one.
+    /// Returns this node's share of each pool that is stored on disk, or `None` for a pool in which it has no share.
     fn owned_shares(&self) -> BTreeMap<PoolId, Option<PoolLimits>> {
         self.stored.pools.iter().map(|pool| (pool.id, pool.share)).collect()
     }

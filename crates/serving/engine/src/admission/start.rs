@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::usage::{Journal, PreviousRun};
 
-/// The retry interval for announcing the node while there is no leader. It starts after a failure, so network latency
-/// cannot affect it.
+/// The delay before a startup proposal to the ledger is retried while there is no leader. It starts after a failure, so
+/// it does not need to allow for network latency.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The admission settings of this node.
@@ -40,7 +40,8 @@ pub struct Options {
     pub queue_depth: usize,
     /// The time that requests queue without a reply from the leader before degraded mode starts.
     pub degraded_after: Duration,
-    /// The percentage of a `fair_share` pool that is divided into shares.
+    /// The percentage of a `fair_share` pool's limits that is divided among the nodes, for each to use on its own if it
+    /// is cut off from the cluster.
     pub share_percent: u8,
     /// The directory in which the node stores its shares.
     pub data_dir: PathBuf,
@@ -81,7 +82,8 @@ impl Options {
     }
 }
 
-/// Returns a seed for each configured pool and for each target that has its own limits.
+/// Returns the definitions of the ledger pools that the configuration needs: one for each model, and one for each
+/// target that has its own limits.
 pub fn seeds(config: &Config) -> impl Iterator<Item = PoolSeed> + '_ {
     let scheduling = &config.scheduling;
     config.pools().flat_map(move |(name, pool)| {
@@ -116,7 +118,8 @@ pub struct PoolSeed {
     pub request_max: Duration,
     /// The mode in which nodes serve the pool when they cannot reach a majority.
     pub mode: DegradedMode,
-    /// Whether this pool limits one target of another pool. The usage records belong to the other pool.
+    /// Whether this pool holds the limits of a single target instead of a model. Its usage is recorded under the
+    /// model's pool.
     pub is_target: bool,
 }
 
@@ -129,14 +132,14 @@ pub enum StartError {
     /// The journal cannot be written.
     #[error("cannot write to the usage journal: {0}")]
     Journal(String),
-    /// The node's shares cannot be read.
+    /// The file with this node's shares of the pool limits cannot be read.
     #[error("cannot read this node's share of the model limits: {0}")]
     Shares(String),
 }
 
 impl Admission {
-    /// Announces this incarnation of the node, settles what earlier incarnations left open, seeds the pools and starts
-    /// maintaining the lease.
+    /// Starts admission control on this node. It registers this process with the ledger, settles the reservations that
+    /// earlier runs left open, creates missing pools and starts renewing the node's capacity lease.
     ///
     /// # Errors
     /// Returns an error if this node has left the Raft cluster or cannot use its own files.
@@ -195,13 +198,15 @@ pub struct NodeLedger {
     pub leader: Leader,
     /// The ID of this node.
     pub node: NodeId,
-    /// The percentage of its part of a pool that a node may use while it has no contact with the cluster.
+    /// The percentage of a `fair_share` pool's limits that is divided among the nodes, for each to use on its own if it
+    /// is cut off from the cluster.
     pub share_percent: u8,
     /// The configured pools.
     pub pools: Vec<PoolSeed>,
 }
 
-/// Announces this incarnation to the ledger and enables admission on the node.
+/// Registers this process with the ledger, settles the reservations of the node's earlier runs and creates missing
+/// pools. Then enables admission on the node.
 async fn join_ledger(
     shared: Arc<SharedAdmission>,
     leader: Leader,
@@ -226,7 +231,8 @@ async fn announce(leader: &Leader, options: &Options) -> Result<Incarnation, Sta
     }
 }
 
-/// Corrects the ledger's charges for earlier incarnations using the journal.
+/// Corrects what the ledger charged for this node's earlier process runs (incarnations), using the actual usage in the
+/// journal.
 ///
 /// The ledger has charged every reservation of those incarnations in full. A settled request is corrected to its actual
 /// usage. A request that was never sent is charged nothing, provided that the journal is complete. Each unfinished
@@ -266,8 +272,8 @@ async fn settle_past_incarnations(leader: &Leader, options: &Options, journal: &
     Ok(())
 }
 
-/// Enables every feature that the initial members of a new cluster support. A new cluster has no data that an older
-/// build would need for a rollback.
+/// In a brand-new cluster, enables all features that every initial member supports, without waiting for an operator to
+/// finalize an upgrade. This is safe because there is no older release to roll back to.
 async fn enable_supported_features(leader: &Leader) {
     let is_new = leader.with_state(|state| state.windows() == Windows::default() && state.level() < ledger::LEVEL);
     if !is_new {
@@ -282,8 +288,8 @@ async fn enable_supported_features(leader: &Leader) {
     }
 }
 
-/// Creates the missing pools and the first quota windows in a new ledger. Usage that belongs to no window would be
-/// lost.
+/// Creates the configured pools that the ledger does not have yet. In a new ledger, also opens the first quota windows,
+/// because usage outside any window would not be counted.
 async fn seed(leader: &Leader, options: &Options) -> Result<(), StartError> {
     enable_supported_features(leader).await;
     let stamp = leader.stamp();

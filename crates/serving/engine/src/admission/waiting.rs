@@ -26,10 +26,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// The local polling interval while requests are queued.
+/// The interval at which the background lease loop runs while requests are queued on this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The longest local polling interval while no requests are queued.
+/// The longest that the background lease loop sleeps while no requests are queued on this node.
 const IDLE_POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// The minimum `Retry-After` for a model at capacity. SDKs retry twice, and earlier retries would only find the same
@@ -42,12 +42,13 @@ pub struct SharedAdmission {
     leader: OnceLock<Leader>,
     incarnation: OnceLock<Incarnation>,
     aged_grants: AtomicU64,
-    /// The cluster's feature level when it was last read.
+    /// The cached feature level of the cluster, which determines the gateway releases whose features are enabled.
     level: AtomicU32,
     queue_depth: usize,
     calendar: Calendar,
     pub(super) reported_providers: ReportedProviders,
-    /// Signals that an urgent message has to wait for its turn.
+    /// Wakes the task that sends urgent messages to the leader when a message must be delayed to keep the minimum
+    /// interval between messages.
     paced_send: Notify,
 }
 
@@ -57,12 +58,13 @@ pub struct AdmissionState {
     pub holder: LeaseHolder,
     pool_ids: HashMap<Arc<str>, PoolId>,
     pools_version: Option<u64>,
-    /// The ledger's pool version at the time when the node wrote its shares to disk.
+    /// The version of the pool settings that the node last wrote to disk with its shares. Older versions in the node's
+    /// copy of the ledger are ignored.
     pools_version_min: u64,
     waiters: HashMap<WaitId, Waiter>,
     /// The number of queued requests per pool and priority. Empty queues have no entry.
     queue_depths: BTreeMap<(PoolId, u8), usize>,
-    /// No message is sent while a [`urgent::Batch`] is open.
+    /// The number of live [`urgent::Batch`] guards. While it is above zero, no message is sent to the leader.
     open_batches: usize,
 }
 
@@ -84,7 +86,7 @@ impl AdmissionState {
         self.pool_ids.get(name).copied()
     }
 
-    /// Registers pools without reading the ledger.
+    /// Registers `pools` from the node's shares file on disk, so that they can be used before the ledger is available.
     pub(crate) fn register_pools(&mut self, pools_version: u64, pools: &[OwnPool]) {
         self.pools_version_min = pools_version;
         for pool in pools {
@@ -146,7 +148,8 @@ impl SharedAdmission {
         self.state.lock()
     }
 
-    /// Runs `work` on the locked state, then sends any message that has become urgent.
+    /// Runs `work` on the locked admission state, then sends a message to the leader if the changes require one
+    /// immediately.
     pub(crate) fn with_state<T>(&self, work: impl FnOnce(&mut AdmissionState) -> T) -> T {
         let mut state = self.lock();
         let done = work(&mut state);
@@ -158,13 +161,14 @@ impl SharedAdmission {
         self.leader.get()
     }
 
-    /// Returns this process's incarnation in the ledger, or zero if it is not known yet.
+    /// Returns the ID that the ledger assigned to this run of the node's process, or zero if it has not been assigned
+    /// yet.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation.get().copied().unwrap_or_default()
     }
 
-    /// Returns whether the cluster has enabled the features of `release`. The level never decreases, so the ledger is
-    /// read only until the level is reached.
+    /// Returns whether the features that were introduced in gateway release number `release` are enabled cluster-wide.
+    /// The cluster's feature level never decreases, so the ledger is only read until the cached level is high enough.
     pub(crate) fn has_release(&self, release: u8) -> bool {
         let level = ledger::LEVELS[usize::from(release) - 1];
         self.level.load(Ordering::Relaxed) >= level
@@ -188,12 +192,14 @@ impl SharedAdmission {
         self.aged_grants.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the total number of grants that were possible only because of aging.
+    /// Returns the number of requests that were admitted only because their priority was raised by waiting in the queue
+    /// (aging).
     pub fn aged_grants(&self) -> u64 {
         self.aged_grants.load(Ordering::Relaxed)
     }
 
-    /// Queues a request that the lease holder has just decided must wait.
+    /// Adds `request` to this node's queue after the lease holder has decided that it must wait under the ID `id`.
+    /// Rejects the request if the queue is full or it cannot be served.
     ///
     /// The caller still holds the lease holder's lock, so the leader's decision cannot arrive before the waiter is
     /// registered.
@@ -304,7 +310,8 @@ impl SharedAdmission {
         Rejection::Tenant { scope, dimension, retry_after, limit: None, shortfall: None }
     }
 
-    /// Passes the wall clock's current quota windows to the lease holder.
+    /// Computes the current quota windows from the wall clock, and passes them to the lease holder together with the
+    /// windows that the ledger is in.
     pub(crate) fn update_quota_windows(&self) {
         let Some(leader) = self.leader() else { return };
         let shown = self.calendar.windows(clock::wall_us());
@@ -319,7 +326,8 @@ impl SharedAdmission {
         }
     }
 
-    /// Returns how long the loop can sleep, unless the ledger's pools change.
+    /// Returns how long the background lease loop can sleep before its next iteration. A change in the ledger wakes it
+    /// earlier.
     pub(super) fn sleep_duration(&self) -> Duration {
         let state = self.lock();
         let now = clock_now();
@@ -330,7 +338,8 @@ impl SharedAdmission {
         due.unwrap_or(IDLE_POLL_INTERVAL_MAX).clamp(POLL_INTERVAL, IDLE_POLL_INTERVAL_MAX)
     }
 
-    /// Admits the queued requests that the node can serve on its own, and rejects those that can no longer be served.
+    /// Admits the queued requests that the node can serve without the leader, e.g. in degraded mode, and rejects those
+    /// that can no longer be served.
     pub(super) fn serve_degraded(&self, state: &mut AdmissionState) {
         let now = clock_now();
         let served = state.holder.serve(now);

@@ -6,12 +6,13 @@ use dialects::conversation::Conversation;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The fixed part of the extra wait that a cached prefix justifies. It is added to twice the expected wait at another
-/// target.
+/// The fixed extra wait that is accepted to keep a conversation on the target that has its prompt cached. The
+/// conversation moves only if the wait there exceeds twice the wait at another target plus this allowance.
 const CACHE_WAIT_ALLOWANCE: Duration = Duration::from_secs(1);
 
-/// Returns the indexes of a conversation's preferred targets: a faster target if switching is worthwhile, and then the
-/// home target.
+/// Returns the indexes of the targets to try first for a conversation, as `[faster, home]`. `home` is the target that
+/// probably has the conversation's prompt cached. `faster` is set only if another target is so much faster that losing
+/// the cache is worthwhile.
 pub(super) fn preferred_targets(
     pool: &Pool,
     conversation: Conversation,
@@ -36,13 +37,14 @@ pub(super) fn preferred_targets(
     [faster, Some(number)]
 }
 
-/// Returns whether a conversation should leave its home target, given the expected waits at home and elsewhere.
+/// Returns whether a conversation should give up its prompt cache and move to another target. `home` is the expected
+/// wait at the target with the cache, and `elsewhere` is the expected wait at the other target.
 fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
     home > 2 * elsewhere + CACHE_WAIT_ALLOWANCE
 }
 
-/// Returns the target that last served the conversation on this node, or else the home target that every node computes
-/// for it.
+/// Returns the index of a conversation's home target, which probably has its prompt cached. It is the target that last
+/// served the conversation on this node, or else one that every node derives from the hash of the first turn.
 ///
 /// Of several new conversations with the same prefix, only the first goes to the home target. The others are load
 /// balanced, as are identical requests that a program sends repeatedly.

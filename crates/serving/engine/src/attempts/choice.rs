@@ -160,8 +160,9 @@ impl Attempts {
         Some(CandidateState { was_called, may_requeue: false, is_unresponsive, pacing_delay: rest })
     }
 
-    /// Returns the targets in the order in which the request tries them: the conversation's home target, the targets of
-    /// the same account, and then the rotation.
+    /// Returns the indexes of the pool's targets in the order in which the request tries them. The targets preferred
+    /// for the conversation's prompt cache come first, then those of the provider account that signed its reasoning
+    /// blocks, and then all targets in load-balancing order.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
         let position = *self.rotation_position.get_or_insert_with(|| pool.next_position());
         let at = (position, self.streamed, now);

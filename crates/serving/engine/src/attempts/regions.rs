@@ -9,13 +9,13 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct RegionRestriction {
     regions: Arc<[String]>,
-    /// The model requested from the current pool. If the pool matches a pattern, this name can determine the regions to
-    /// which a cloud provider forwards the request.
+    /// The model name that is requested from the current pool. For a wildcard pool, this name can determine the regions
+    /// in which a cloud provider processes the request.
     model: Arc<str>,
 }
 
 impl Attempts {
-    /// Restricts the targets for `found` to those that run in one of `regions`.
+    /// Restricts this request to the targets of the model `found` that process requests in one of `regions`.
     ///
     /// Fallback models without such a target are removed. If none remain, a slow or busy target becomes the last
     /// resort, as for a model without fallbacks.

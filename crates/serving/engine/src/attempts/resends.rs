@@ -9,7 +9,7 @@ pub enum ResendReason {
     NewAdmission,
     /// The target closed an idle connection just as the request was sent.
     OtherConnection,
-    /// The supplier's pass is spent.
+    /// The prepaid pass for a marketplace supplier is used up, so the request is resent with a new one.
     NewPass,
     /// The target was closing the connection and did not process the request.
     ConnectionClosing,

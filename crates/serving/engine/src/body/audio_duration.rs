@@ -22,10 +22,12 @@ const BYTES_PER_MS_MIN: u64 = 2;
 const LOSSY_BYTES_PER_MS_MAX: u64 = 80;
 const BYTES_PER_MS_MAX: u64 = 1_536;
 
-/// The allowance for data other than audio, such as cover art.
+/// The number of bytes of non-audio data, such as cover art, that a file may contain before its declared duration
+/// counts as implausibly short for its size.
 const OTHER_BYTES_MAX: u64 = 1 << 20;
 
-/// The maximum number of reads by a parser. `READ_BYTES_MAX` limits the size of each read.
+/// The maximum number of reads that the audio metadata parsers may make on one file. `READ_BYTES_MAX` limits the size
+/// of each read.
 ///
 /// These limits are needed because a header can point to itself or declare a title as large as the file.
 const READS_MAX: u32 = 400_000;
@@ -58,7 +60,8 @@ pub(super) fn duration_ms(file: &File, range: Range<u64>) -> (u64, bool) {
         .map_or((bytes.div_ceil(BYTES_PER_MS_MIN), true), |(milliseconds, _)| (milliseconds, false))
 }
 
-/// Returns the duration in milliseconds and the format's maximum number of bytes per millisecond.
+/// Reads an audio file's duration from its header. Returns `(duration in milliseconds, highest plausible bytes per
+/// millisecond for its format)`, so that the caller can check the duration against the file size.
 fn duration_from_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     let options = ParseOptions::new().read_tags(false).read_cover_art(false);
     let probe = Probe::new(part).options(options).guess_file_type().ok()?;
@@ -73,8 +76,8 @@ fn duration_from_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     Some((u64::try_from(read.properties().duration().as_millis()).ok()?, bytes_per_ms_max))
 }
 
-/// Works like `duration_from_tags` for `WebM`. Browser recordings have no duration in their header, so the frame
-/// timestamps are used.
+/// Reads the duration of a `WebM` file of `bytes` bytes. Returns `(duration in milliseconds, highest plausible bytes
+/// per millisecond)`. Browser recordings have no duration in their header, so their frame timestamps are used instead.
 fn duration_from_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
     let mut read = MatroskaFile::open(part).ok()?;
     let ms_per_tick = read.info().timestamp_scale().get() as f64 / 1e6;

@@ -21,13 +21,15 @@ pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 /// memory.
 const MEMORY_DIVISOR: u64 = 4;
 
-/// The largest read buffer that a socket keeps between messages without a reservation.
+/// The largest WebSocket read buffer, in bytes, whose memory reservation is released between messages. A larger buffer
+/// stays counted against the memory budget.
 const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
 
 /// The ID of an API key.
 type KeyId = [u8; 16];
 
-/// The length of the intervals in which freed memory is measured, in microseconds.
+/// The length of the intervals over which the rate of freed memory is measured, in microseconds. The rate is used to
+/// estimate `Retry-After`.
 const MEASURE_INTERVAL_US: u64 = 5_000_000;
 
 /// The minimum and maximum `Retry-After` delay.
@@ -86,7 +88,8 @@ pub struct MemoryReservation {
     bytes: u64,
 }
 
-/// The memory of a buffer that a message or a line is read into.
+/// A memory reservation that grows with a read buffer, such as the buffer for a WebSocket message or a line of a batch
+/// file.
 #[derive(Debug)]
 pub struct BufferReservation {
     reservation: MemoryReservation,
@@ -112,7 +115,8 @@ impl BufferReservation {
         if bytes > SMALL_BODY_BYTES_MAX && missing > 0 { self.reservation.grow(missing) } else { Ok(()) }
     }
 
-    /// Starts the next message. A socket's read buffer never shrinks, so a large one stays reserved until the socket
+    /// Resets the byte count for the next message on the socket. The reservation is released unless it exceeds
+    /// `UNCOUNTED_BUFFER_MAX`. A socket's read buffer never shrinks, so a large one stays reserved until the socket
     /// closes.
     pub fn restart(&mut self) {
         self.bytes = 0;
@@ -177,7 +181,8 @@ impl BodyMemory {
         if needed > limit { Err(Error::NeedsTooMuchMemory { needed, limit }) } else { Ok(()) }
     }
 
-    /// Counts memory that is used whether or not the budget has room. New requests are rejected until it is released.
+    /// Reserves `bytes` for `key` even if that exceeds the memory budget, for memory that has to be used anyway. While
+    /// the budget is exceeded, new reservations are rejected.
     pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> MemoryReservation {
         let bytes = bytes as u64;
         let mut usage = self.0.usage.lock();

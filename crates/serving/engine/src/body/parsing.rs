@@ -11,11 +11,12 @@ use bytes::Bytes;
 use dialects::SegmentedBytes;
 use dialects::json_limits::{self, Input};
 
-/// The number of copies of a request's text during translation: in the hub, in the new body and in the retained parts
-/// of that body.
+/// The number of copies of a request's text that exist while it is translated to another API format. They are the
+/// intermediate representation, the new body, and the parts of the new body that are retained.
 const TRANSLATION_COPIES: usize = 3;
 
-/// The memory that parsing a request takes. The default value represents a request that is too small to count.
+/// The amount of memory that a request's parsed JSON needs, kept so that it can be counted against the memory budget
+/// when the request is translated. The default value represents a request that is too small to count.
 #[derive(Clone, Debug, Default)]
 pub struct ParsingCost(Option<Box<ParsingAccount>>);
 
@@ -34,7 +35,8 @@ pub struct ParsingMemory {
 }
 
 impl ParsingMemory {
-    /// Releases the reservation, and returns the cost for translating the request later.
+    /// Releases the memory reservation and returns the `ParsingCost`, with which the memory is counted again when the
+    /// request is translated.
     pub fn into_cost(self) -> ParsingCost {
         self.cost
     }
@@ -73,7 +75,8 @@ impl ParsingCost {
         translate()
     }
 
-    /// Counts the bytes that `written` does not share with `body`, until `written` is sent or dropped.
+    /// Counts the translated body `written` against the memory budget until it is sent or dropped. Bytes that it shares
+    /// with the original `body` are not counted again.
     pub fn count_written(&self, body: &[u8], written: &mut SegmentedBytes) {
         let Some(account) = &self.0 else { return };
         let bytes = written.unshared_len(body);

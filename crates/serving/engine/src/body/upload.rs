@@ -153,8 +153,9 @@ async fn read(
     Ok((fields, spool.finish(kind.unit == Unit::Second).await?))
 }
 
-/// Streams a body of up to `limit` bytes to a reader that buffers little of it. The reader must reset `unparsed` to 0
-/// whenever it makes progress.
+/// Returns a request body of up to `limit` bytes as a stream of chunks, for a consumer that processes it incrementally.
+/// `unparsed` counts the bytes yielded, and the consumer must reset it to 0 whenever it makes progress, or the stream
+/// fails after `UNPARSED_MAX` bytes.
 ///
 /// # Errors
 /// Returns [`Error::BodyTooLarge`] if `Content-Length` exceeds the limit, and [`Error::Invalid`] if the body is
@@ -226,7 +227,8 @@ fn too_many_fields() -> Error {
     Error::Invalid { message, param: None }
 }
 
-/// Replaces the characters that would terminate a name in a part's header.
+/// Replaces quotes, backslashes and control characters in a form field name with `_`, so that the name is safe in a
+/// `Content-Disposition` header.
 fn sanitize_name(name: &str) -> String {
     name.replace(|character: char| character.is_control() || matches!(character, '"' | '\\'), "_")
 }
@@ -235,7 +237,8 @@ fn sanitize_name(name: &str) -> String {
 struct Spool {
     /// The file and the running hash, or `None` while a write is in progress.
     disk: Option<(File, Sha256)>,
-    /// The bytes that have not been written yet. `contents` lists the ranges of these bytes that are hashed.
+    /// The buffered bytes that have not been written to disk yet. The ranges in `contents` mark the parts that go into
+    /// the hash, which excludes the multipart boundaries.
     pending: Vec<u8>,
     contents: Vec<Range<usize>>,
     written: u64,

@@ -52,7 +52,8 @@ impl CredentialChain<'_> {
         token_from_keys([get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN"), None])
     }
 
-    /// Resolves credentials from a profile. A `named` profile is the source of another profile, and must provide
+    /// Resolves AWS credentials from a profile, following at most `sources_left` `source_profile` references. `named`
+    /// is `None` for the default or `AWS_PROFILE` profile, or the name of a source profile, which must provide
     /// credentials itself without falling back to other sources.
     async fn load_from_profile(&self, named: Option<&str>, sources_left: u8) -> Result<Token, String> {
         let variables = self.variables.clone();

@@ -13,7 +13,8 @@ use serde_json::{Value, json as value};
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The scope of a token that is used only to obtain another token.
 const IAM_SCOPE: &str = "https://www.googleapis.com/auth/iam";
-/// The audience of an assertion, regardless of the URL to which it is sent.
+/// The `aud` claim of the JWT that a service account exchanges for an access token. It is the same regardless of the
+/// token URL to which the JWT is sent.
 const AUDIENCE: &str = "https://oauth2.googleapis.com/token";
 
 pub(super) async fn token(
@@ -121,7 +122,8 @@ async fn exchange(
     Token::from_oauth(TOKEN_SERVICE_LABEL, &response)
 }
 
-/// Returns the token that another platform issued to identify this workload.
+/// Reads the subject token for workload identity federation from the file or URL in `source`. Another platform issues
+/// this token to identify the workload, and Google exchanges it for an access token.
 async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, String> {
     let contents = match (source["file"].as_str(), source["url"].as_str()) {
         (Some(path), _) => token::read_secret_file(path).await?,

@@ -28,9 +28,11 @@ pub struct CloudIdentity {
     params: TokenParams,
     variables: CloudVariables,
     state: watch::Sender<State>,
-    /// The renewal round that a request is waiting for.
+    /// The sequence number of the token renewal that a request is waiting for. Raising it above the number of completed
+    /// renewals triggers a renewal immediately.
     requested_round: watch::Sender<u64>,
-    /// The boot clock time and the round of the last renewal that a rejection triggered.
+    /// The boot clock time and the sequence number of the last renewal that was forced because a provider rejected the
+    /// token. It is used to rate limit such renewals.
     last_forced_renewal: Mutex<Option<(Duration, u64)>>,
     started: Once,
 }
@@ -39,7 +41,7 @@ pub struct CloudIdentity {
 struct State {
     /// The most recently issued token.
     token: Option<Arc<Token>>,
-    /// The reason why the last round produced no token.
+    /// The error of the most recent renewal attempt, or `None` if it succeeded.
     failure: Option<String>,
     rounds: u64,
 }
@@ -98,8 +100,8 @@ impl CloudIdentity {
         self.state.borrow().token.clone().filter(|token| token.remaining_lifetime() > EXPIRY_MARGIN)
     }
 
-    /// Returns a valid token, and waits for one unless the last renewal failed. After a failure, this function returns
-    /// immediately so that the request can try another target.
+    /// Returns a valid token, waiting for a renewal if there is none. If the last renewal failed, returns `None`
+    /// immediately instead of waiting, so that the request can try another target.
     pub(crate) async fn token(&self) -> Option<Arc<Token>> {
         let (rounds, has_failed) = {
             let state = self.state.borrow();
@@ -134,7 +136,8 @@ impl CloudIdentity {
         self.current()
     }
 
-    /// Runs one renewal round and returns the new token's lifetime.
+    /// Fetches a new token once and publishes the result. Returns the new token's lifetime, or `None` if the fetch
+    /// failed.
     async fn renew_once(&self, client: &TokenClient) -> Option<Duration> {
         let fetched = fetch(client, &self.variables, &self.params).await.and_then(|token| {
             match token.remaining_lifetime() > EXPIRY_MARGIN {

@@ -13,7 +13,8 @@ pub(crate) struct Token {
     pub(super) expires_at: Option<Duration>,
     /// The Google Cloud project that the identity belongs to.
     pub(crate) project: Option<String>,
-    /// The Google Cloud project that a user's requests count toward.
+    /// The Google Cloud project whose quota and billing the requests count against (`quota_project_id` in the
+    /// credentials file).
     pub(crate) quota_project: Option<HeaderValue>,
 }
 

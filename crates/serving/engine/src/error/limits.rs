@@ -10,10 +10,12 @@ use std::time::Duration;
 const SECOND_US: u64 = 1_000_000;
 const MINUTE_US: u64 = 60 * SECOND_US;
 
-/// OpenAI's opening words, by which clients tell an exhausted quota from a rate limit.
+/// The first sentence of OpenAI's quota error message. Clients look for it to distinguish an exhausted quota from a
+/// rate limit.
 const QUOTA_EXCEEDED: &str = "You exceeded your current quota.";
 
-/// The names and limits that a message can show to the client that sent the request.
+/// The details of a request that an error message can show to its client: the names of the API key, user, team and
+/// model, and the limits that apply.
 #[derive(Debug, Default)]
 pub struct Subject<'a> {
     pub(crate) key: Option<&'a str>,
@@ -108,7 +110,8 @@ pub(super) fn rejection_message(rejection: &Rejection, subject: &Subject<'_>) ->
     }
 }
 
-/// Returns `Try again in 1.2 s.` Clients parse only milliseconds and seconds, so long delays stay in seconds.
+/// Formats a retry hint such as `Try again in 1.2 s.` Long delays are also given in seconds, because clients parse only
+/// milliseconds and seconds.
 pub(super) fn retry_in(delay: Duration) -> String {
     match micros(delay) {
         us if us < 2 * MINUTE_US => format!("Try again in {}.", format::duration(us)),
@@ -137,8 +140,8 @@ fn rate_limit(dimension: Dimension, limits: Option<&TenantLimits>) -> String {
     bucket.map_or_else(|| format!("too many {unit}s"), |bucket| bucket_limit(bucket, unit))
 }
 
-/// Describes a rate limit. A burst allowance below the rate runs out before the client has used the full rate, so the
-/// message names it.
+/// Describes a token bucket rate limit for an error message. If the burst allowance is smaller than the rate, the text
+/// also gives the burst, because the client is then rejected before it reaches the full rate.
 fn bucket_limit(BucketLimit { rate, burst }: BucketLimit, unit: &str) -> String {
     let period = match rate.per_us {
         SECOND_US => "second".to_owned(),
@@ -196,7 +199,8 @@ fn too_large(
     )
 }
 
-/// Returns a sentence that compares a request's size with a token rate limit, which admits `maximum` in one request.
+/// Returns a sentence for an error message that compares a request's token count with a token rate limit. `maximum` is
+/// the largest number of tokens that the limit admits in one request.
 fn compare_with_limit(oversize: Option<Oversize>, maximum: u64, unit: &str) -> String {
     let per_request = format!("at most {} in one request", plural(maximum, unit));
     let Some(Oversize { input, output, per_minute }) = oversize else {
@@ -216,7 +220,8 @@ fn compare_with_limit(oversize: Option<Oversize>, maximum: u64, unit: &str) -> S
     format!("The request needs {needed}, but the limit {limit}.")
 }
 
-/// Returns the setting that admits larger requests, either of a model or of a key, user or team.
+/// Returns the name of the setting that an administrator must raise to admit larger requests. `is_caller_limit` is
+/// `true` for a limit on a key, user or team, and `false` for a limit on a model.
 fn setting(dimension: Dimension, is_caller_limit: bool) -> &'static str {
     match (dimension, is_caller_limit) {
         (Dimension::Tokens, false) => "`max_tokens_per_min` or `burst_tokens`",
@@ -287,7 +292,8 @@ impl ExhaustedQuota {
         }
     }
 
-    /// Returns what the request needs if that exceeds the whole limit, so that waiting for the reset does not help.
+    /// Returns the formatted amount that the request needs if it exceeds the entire budget or quota, in which case
+    /// waiting for the reset does not help. Returns `None` otherwise.
     fn needed_above_limit(&self) -> Option<String> {
         let (shortfall, maximum) = self.shortfall.zip(self.limit)?;
         (shortfall.needed > maximum).then(|| self.format_needed(shortfall.needed, maximum))
@@ -298,7 +304,8 @@ impl ExhaustedQuota {
         Some((format_amount(self.kind, left), self.format_needed(needed, left)))
     }
 
-    /// Formats `needed` so that it reads as more than `available`, even if both round to the same amount.
+    /// Formats the amount that a request needs, e.g. `at least $0.08`. Returns `slightly more` if `needed` and
+    /// `available` round to the same amount, so that the message does not show two equal numbers.
     fn format_needed(&self, needed: u64, available: u64) -> String {
         let needed = format_amount(self.kind, needed);
         if needed == format_amount(self.kind, available) {

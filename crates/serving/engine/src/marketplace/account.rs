@@ -8,15 +8,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// The stored credentials of a marketplace account that was created by command.
+/// The stored credentials of a marketplace account that was created with a gateway command instead of being set in the
+/// configuration.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
     /// The account's API key.
     pub api_key: String,
     /// The secret from which the gateway's signing key is derived. It stays the same for the lifetime of the account.
     pub secret: String,
-    /// A hash of the configured API key that this account replaces. If the configured key changes, the configuration
-    /// takes precedence again.
+    /// A hash of the API key that was in the configuration when this account was created. This account overrides that
+    /// key. If the configured key changes, the new configured key is used instead of this account.
     pub instead_of: String,
 }
 
@@ -44,7 +45,7 @@ pub enum AccountError {
     /// The gateway has no account.
     #[error("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")]
     NoAccount,
-    /// The sign-up request did not accept the current terms.
+    /// The sign-up request accepted a version of the marketplace terms other than the current one.
     #[error(
         "You must accept the marketplace terms (version {TERMS_VERSION}) before you create an \
                  account. Run `gateway marketplace enable` to read and accept them."
@@ -56,10 +57,10 @@ pub enum AccountError {
          and accept them."
     )]
     TermsNotAccepted,
-    /// The gateway does not buy.
+    /// Buying marketplace capacity is disabled on this gateway.
     #[error("Buying marketplace capacity is disabled. Enable it with `gateway marketplace enable --buy`.")]
     BuyingDisabled,
-    /// Only the marketplace's administrator creates accounts.
+    /// The marketplace does not allow self-service sign-up. Only its administrator can create accounts.
     #[error(
         "Accounts on this marketplace are created by its administrator. Ask for an API key and set it as \
          `provider.marketplace.api_key`."
@@ -100,7 +101,8 @@ pub(super) fn key_fingerprint(key: &str) -> String {
 }
 
 impl Marketplace {
-    /// Requests a marketplace account. By calling this, the operator accepts version `terms` of the terms.
+    /// Signs this gateway up for a marketplace account. `terms` is the version of the marketplace terms that the
+    /// operator accepts by signing up.
     ///
     /// # Errors
     ///

@@ -26,7 +26,8 @@ pub const SELLER_TERMS: &str = "Selling: the marketplace receives the name, pric
 /// The maximum number of attempts for an update that conflicts with concurrent updates.
 const ATTEMPTS_MAX: usize = 10;
 
-/// The marketplace settings document.
+/// The marketplace settings that operators have agreed to: whether this gateway buys and sells, which callers can use
+/// suppliers, and which models are for sale. They are stored as one database document that all nodes read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Agreement {
@@ -39,11 +40,12 @@ pub struct Agreement {
     /// The suppliers that each caller can use. Keys are `team:ID` or `key:ID`. Values are supplier IDs, or `*` for all
     /// suppliers.
     pub allowed: BTreeMap<String, BTreeSet<String>>,
-    /// The publications by pool, in addition to the configured ones. `None` withdraws a configured publication.
+    /// The models that were put up for sale by command, by pool name, in addition to those in the configuration. A
+    /// `None` value withdraws a model that the configuration offers for sale.
     pub sold: BTreeMap<String, Option<Publication>>,
     /// The offers that the marketplace currently lists, by pool.
     pub listed: BTreeMap<String, ListedOffer>,
-    /// The public key that verifies the passes signed by the marketplace.
+    /// The marketplace's public key, used to verify the passes (signed access tokens) that buyers present.
     pub signing_key: Option<String>,
 }
 
@@ -61,7 +63,7 @@ pub struct TermsReply {
     pub at_us: u64,
 }
 
-/// An offer that the marketplace lists.
+/// A model that this gateway offers for sale, as currently listed on the marketplace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListedOffer {
@@ -74,7 +76,8 @@ pub struct ListedOffer {
 }
 
 impl Agreement {
-    /// Returns whether a caller can use `supplier`. With `None`, returns whether the caller can use any supplier.
+    /// Returns whether the API key `key` or its `team` is allowed to use the supplier with the ID `supplier`. If
+    /// `supplier` is `None`, returns whether at least one supplier is allowed.
     pub(crate) fn allows(&self, key: [u8; 16], team: Option<[u8; 16]>, supplier: Option<&str>) -> bool {
         let names = [Some(format!("key:{}", hex::encode(key))), team.map(|team| format!("team:{}", hex::encode(team)))];
         let allowed = names.into_iter().flatten().filter_map(|name| self.allowed.get(&name));

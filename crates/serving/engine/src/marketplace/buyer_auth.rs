@@ -16,10 +16,11 @@ use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use store::identity::{Caller, ModelPatterns, Scopes, Tier};
 
-/// The header that carries the pass signed by the marketplace.
+/// The header that carries a buyer's pass, which is an access token signed by the marketplace.
 pub const PASS_HEADER: HeaderName = HeaderName::from_static(HEADERS[0]);
 
-/// The time for which a request ID is remembered. It exceeds the validity of the request's signature.
+/// How long a buyer's request ID is remembered in order to reject replays. It is longer than a request's signature
+/// stays valid.
 const REPLAY_WINDOW_US: u64 = 300_000_000;
 
 /// The priority of buyers, which is at or below every configurable priority.
@@ -34,7 +35,7 @@ pub struct BuyerRequest {
 }
 
 impl Marketplace {
-    /// Reads and verifies the pass of a request.
+    /// Reads and verifies the marketplace pass (a signed access token) that a buyer sends in place of an API key.
     ///
     /// # Errors
     ///
@@ -65,7 +66,7 @@ impl BuyerRequest {
         &self.publication.pool
     }
 
-    /// Returns the buyer as a caller with the lowest priority.
+    /// Builds the `Caller` that represents the marketplace buyer in admission control, with the lowest priority.
     ///
     /// The caller is restricted to the purchased model, the budget of its pass, and the share of the pool's limits that
     /// is for sale.
@@ -104,8 +105,9 @@ impl BuyerRequest {
         })
     }
 
-    /// Verifies that the buyer signed this exact request and that no node has seen it before. `body` is the hex-encoded
-    /// SHA-256 of the request body.
+    /// Verifies that the buyer signed this exact request and that it is not a replay, then registers the sale. `body`
+    /// is the hex-encoded SHA-256 of the request body, and `own` is this gateway's ID for the request. Returns the deal
+    /// that reports the usage, and a guard that tracks the running sale.
     ///
     /// # Errors
     ///

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// The timeout for marketplace calls that a request may be waiting on.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for submitting usage reports. It is long because no request waits on it, and an interrupted batch must
-/// be sent again.
+/// The timeout for submitting usage reports to the marketplace. It can be long because no client request waits for the
+/// call, and a timeout would force the whole batch to be sent again.
 const USAGE_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a marketplace response.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;

@@ -12,11 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot::Receiver;
 use tokio_util::sync::CancellationToken;
 
-/// The marker that a supplier appends to a stream that it preempts. It is an SSE comment, so model output cannot be
-/// mistaken for it.
+/// The marker that a supplier appends to a buyer's stream when it cuts the stream off to reclaim the capacity. It is an
+/// SSE comment, so model output cannot be mistaken for it.
 pub const PREEMPTED_MARKER: &[u8] = b"\n: capacity taken back\n\n";
 
-/// A response that is bought or sold. Clones refer to the same deal.
+/// One response that is bought or sold on the marketplace, with the price and IDs needed to report its usage. Clones
+/// refer to the same deal.
 #[derive(Clone, Debug)]
 pub struct Deal(Arc<Terms>);
 
@@ -29,16 +30,17 @@ struct Terms {
     price: Price,
     side: Side,
     commission: AtomicU64,
-    /// Completes when the report is on disk. It is set when the deal ends.
+    /// A receiver that completes when the deal's usage report has been written to disk. It is `None` until the deal
+    /// ends.
     report_written: Mutex<Option<Receiver<()>>>,
 }
 
 #[derive(Debug)]
 enum Side {
-    /// The buyer, which signs a receipt for the tokens it received and adds their cost to `spent`.
+    /// This gateway is the buyer. It signs a receipt for the tokens that it received, and adds their cost to `spent`.
     Buyer { signing_key: Arc<SigningKey>, spent: Arc<AtomicU64> },
-    /// The supplier, which keeps proof of the request in `request_proof`. `preempted` is canceled if the supplier
-    /// reclaims the capacity.
+    /// This gateway is the supplier. `request_proof` holds the buyer's signature of the request, and `preempted` is
+    /// canceled if this gateway reclaims the capacity.
     Supplier { request_proof: Value, preempted: CancellationToken },
 }
 
@@ -79,7 +81,8 @@ impl Deal {
         }))
     }
 
-    /// Reports the token counts of a response that has completed, or that was interrupted if `is_interrupted` is set.
+    /// Ends the deal and queues a usage report for the marketplace with the response's input (`prompt`) and output
+    /// (`completion`) token counts. `is_interrupted` marks a response that was cut short.
     pub fn end(&self, prompt: u64, completion: u64, is_interrupted: bool) {
         let Terms { reports, request, pass, model, price, side, commission, report_written } = &*self.0;
         let tokens = Tokens { prompt, completion };
@@ -106,7 +109,8 @@ impl Deal {
         commission.store(price.commission(price.cost(tokens)), Ordering::Release);
     }
 
-    /// Returns a receiver that completes when the report is on disk. Only the first call after [`Self::end`] gets one.
+    /// Takes the receiver that completes when the deal's usage report has been written to disk. Returns `None` before
+    /// [`Self::end`] is called, and after the receiver has been taken.
     pub fn take_report_write(&self) -> Option<Receiver<()>> {
         self.0.report_written.lock().take()
     }

@@ -24,12 +24,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HEALTH_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval between a selling gateway's heartbeats. The marketplace waits one minute for a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
-/// The maximum time that another node can take to read the agreement. The exchange adds the measured round trip.
+/// How long to wait for another node to reload the marketplace settings after it is notified of a change. The measured
+/// round-trip time to that node is added to this timeout.
 const PEER_RELOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after a failed marketplace call.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Returns whether the deadline `at` has passed and, if so, sets it to `every` from now.
+/// Returns whether the deadline `at` has passed. If it has, also moves the deadline to the current time plus `every`.
 fn is_due(at: &mut Duration, every: Duration) -> bool {
     let now = clock::boot();
     let is_due = now >= *at;
@@ -40,7 +41,8 @@ fn is_due(at: &mut Duration, every: Duration) -> bool {
 }
 
 impl Marketplace {
-    /// Starts the marketplace jobs. They run without an account too, because one can be created while the node serves.
+    /// Starts the marketplace's background jobs. They run even if the gateway has no marketplace account yet, because
+    /// an account can be created while the node is running.
     pub fn start(&self, jobs: &Jobs) {
         jobs.supervise(Job::new("marketplace"), self.clone(), |marketplace, reporter| {
             Box::pin(marketplace.run(reporter))
@@ -86,7 +88,7 @@ impl Marketplace {
         }
     }
 
-    /// Handles another node's notification that the agreement has changed.
+    /// Reloads the marketplace settings from the database after another node reports that they have changed.
     pub fn handle_reload_request(&self, call: AgreementCall) -> BoxFuture<'static, SettingsMessage> {
         let member = self.member();
         Box::pin(async move {
@@ -109,7 +111,8 @@ impl Member {
         }
     }
 
-    /// Notifies the other nodes to reload the agreement. A node that does not respond reloads it within seconds anyway.
+    /// Notifies the other nodes to reload the marketplace settings. A node that misses the notification reloads them
+    /// within seconds anyway.
     pub(super) async fn notify_peers(&self) {
         let group = self.leader.group();
         let own_id = group.identity().node_id;
@@ -173,7 +176,8 @@ impl Member {
         self.client.request(method, path, body).await.map_err(|cause: MarketplaceError| cause.to_string())
     }
 
-    /// Synchronizes the marketplace's listings with the current publications.
+    /// Creates, updates and deletes this gateway's listings on the marketplace so that they match the models that it
+    /// currently offers for sale.
     async fn publish(&self) -> Result<(), String> {
         let agreement = self.agreement();
         let endpoint = self.market().endpoint.trim_end_matches('/').to_owned();

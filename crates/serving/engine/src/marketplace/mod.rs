@@ -57,7 +57,7 @@ pub struct Marketplace(Arc<MarketplaceState>);
 #[derive(Debug, Default)]
 struct MarketplaceState {
     parts: Option<MemberParts>,
-    /// The membership, or `None` if the gateway has no account.
+    /// The state of the gateway's marketplace account, or `None` if the gateway has no account.
     member: RwLock<Option<Arc<Member>>>,
     /// Whether any model is for sale. The flag is cached because every request checks it.
     is_selling: Arc<AtomicBool>,
@@ -85,22 +85,24 @@ struct Member {
     reports: Reports,
     sales: Sales,
     is_selling: Arc<AtomicBool>,
-    /// The time until which no node is assumed to have a sale to preempt for a local request. The task that queries the
-    /// other nodes holds the lock.
+    /// The boot clock time until which other nodes are not asked to preempt a sold response, because none of them had
+    /// one at the last query. The task that queries the other nodes holds the lock.
     no_sales_until: tokio::sync::Mutex<Duration>,
     agreement: RwLock<Arc<Agreement>>,
-    /// The secret from which the signing key is derived, together with the cluster ID. It is the same on all nodes.
+    /// The account secret, which is the same on all nodes. The cluster's signing key is derived from this secret and
+    /// the cluster ID.
     secret: String,
     api_key: String,
     signing_key: OnceLock<Arc<SigningKey>>,
     /// Whether the public signing key has been registered with the marketplace.
     is_key_registered: AtomicBool,
-    /// The start time in Unix seconds. Limits that only this module creates use it in their version, so they supersede
-    /// the limits of earlier runs.
+    /// The Unix time in seconds at which this `Member` was created. It goes into the version number of the limits that
+    /// this module generates, so that they replace the limits from before a restart.
     started_s: u64,
 }
 
-/// The signed headers and the deal for an upstream request to a supplier.
+/// One purchase from a marketplace supplier: the signed headers to send with the upstream request, and the `Deal` that
+/// reports its usage afterward.
 #[derive(Debug)]
 pub struct Purchase {
     pub headers: [(HeaderName, HeaderValue); 3],
@@ -137,8 +139,8 @@ impl Marketplace {
         Ok(marketplace)
     }
 
-    /// Switches to an account that was created by command. An API key that was added to the configuration later takes
-    /// precedence.
+    /// Starts using a marketplace account that was created with a gateway command. Does nothing if the API key in the
+    /// configuration has changed since the account was created, because that key takes precedence.
     pub fn set_account(&self, account: &Account) {
         let is_overruled = account.instead_of != account::key_fingerprint(&self.configured_key());
         let is_known = self.member().is_some_and(|member| member.api_key == account.api_key);
@@ -191,7 +193,8 @@ impl Marketplace {
         self.0.parts.as_ref().map(|parts| parts.configured_key.clone()).unwrap_or_default()
     }
 
-    /// Returns an opaque cluster name that reveals nothing about the cluster.
+    /// Returns a name for this cluster to use on the marketplace. It is a hash of the cluster ID, so it reveals nothing
+    /// about the cluster.
     fn cluster_name(&self) -> Result<String, String> {
         let id = self.0.parts.as_ref().and_then(|parts| parts.leader.group().cluster_id());
         let id = id.ok_or("the cluster has no ID yet")?;
@@ -243,7 +246,9 @@ impl Marketplace {
         (requests_per_day > 0).then(|| limits.tenant(FREE_TIER, member.started_s))
     }
 
-    /// Signs a request for a supplier.
+    /// Signs a request to the marketplace supplier `target`, and returns the headers to send and the deal that tracks
+    /// the usage. `request` is the request ID. Returns `None` if the target is not a supplier or the request cannot be
+    /// signed.
     pub fn purchase(&self, target: &Target, request: &str, body: &[u8]) -> Option<Purchase> {
         let member = self.member()?;
         let supplier = target.supplier.as_ref()?;
@@ -268,14 +273,16 @@ impl Marketplace {
         Some(Purchase { headers, deal })
     }
 
-    /// Renews the passes for a model after a supplier rejected a pass as exhausted.
+    /// Fetches new passes (access tokens with a spending limit) for the suppliers of a model. Called after a supplier
+    /// rejected a pass because its spending limit was reached.
     pub async fn renew_passes(&self, model: &Arc<str>) {
         if let Some(member) = self.member() {
             member.supplier_cache.renew_passes(model).await;
         }
     }
 
-    /// Returns whether this gateway sells capacity, in which case buyers' requests may be available to preempt.
+    /// Returns whether this gateway sells capacity on the marketplace. If it does, a local request that lacks capacity
+    /// may be able to preempt a buyer's request.
     pub fn is_selling(&self) -> bool {
         self.0.is_selling.load(Ordering::Relaxed)
     }
@@ -305,7 +312,8 @@ impl Marketplace {
         })
     }
 
-    /// Updates the agreement for the whole cluster. This node applies the change immediately.
+    /// Applies `edit` to the cluster's marketplace settings in the database, and notifies the other nodes. The change
+    /// takes effect on this node immediately.
     ///
     /// # Errors
     ///
@@ -319,7 +327,8 @@ impl Marketplace {
         Ok(())
     }
 
-    /// Validates a publication for this gateway. Returns the invalid field and a message, if there is a problem.
+    /// Checks whether this gateway can offer a model for sale with the settings in `publication`. Returns the name of
+    /// the invalid field and an error message, or `None` if no problem is found.
     pub fn validate_publication(&self, publication: &Publication) -> Option<(&'static str, String)> {
         let member = self.member()?;
         let no_endpoint = member.config.provider.marketplace.endpoint.is_empty();
@@ -367,7 +376,7 @@ impl Marketplace {
 #[error("{0}")]
 pub struct SetupError(String);
 
-/// The reason that the agreement could not be updated.
+/// The reason that the cluster's marketplace settings could not be updated.
 #[derive(Debug)]
 pub enum AgreementError {
     /// The gateway has no marketplace account.
@@ -395,7 +404,8 @@ impl Member {
         &self.config.provider.marketplace
     }
 
-    /// Returns whether the current terms are accepted. A reply given by command overrides the configuration.
+    /// Returns whether the operator has accepted the current marketplace terms. `terms_reply` is the operator's stored
+    /// acceptance or rejection. If it is `None`, the consent in the configuration applies.
     fn has_accepted_terms(&self, terms_reply: Option<&TermsReply>) -> bool {
         match terms_reply {
             Some(reply) => reply.agrees && reply.terms == TERMS_VERSION,
@@ -413,7 +423,8 @@ impl Member {
             && self.publications().next().is_some()
     }
 
-    /// Returns the publications that are for sale. Changes made by command override the configuration.
+    /// Returns the models that this gateway offers for sale. A model that was published or withdrawn by command
+    /// overrides its entry in the configuration.
     fn publications(&self) -> impl Iterator<Item = Publication> {
         let agreement = self.agreement();
         let configured = self.market().publish.iter().filter(|one| !agreement.sold.contains_key(&one.pool)).cloned();

@@ -3,7 +3,7 @@
 
 use raft::{KnownSetting, Setting, SettingsMessage, Version};
 
-/// Notifies a node that the agreement has changed. The response is empty.
+/// A node-to-node call that notifies a peer that the marketplace settings have changed. The response is empty.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AgreementCall;
 
@@ -20,9 +20,11 @@ impl AgreementCall {
     }
 }
 
-/// Requests that a node preempt its newest sold response in a pool. The response is whether the node had one.
+/// A node-to-node call that asks a peer to free capacity in a pool by canceling the newest response that it is
+/// generating for a marketplace buyer. The response reports whether the peer had such a response.
 ///
-/// Unlike other calls, the request is only a given setting, and a positive response is a known setting.
+/// Older releases expect this call in the `given` list of a [`SettingsMessage`], and a positive response in its `known`
+/// list, so it does not use the envelope of the other calls.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PreemptionCall {
     /// The name of the pool that needs capacity.
@@ -49,7 +51,7 @@ impl PreemptionCall {
         SettingsMessage { updates: Vec::new(), known: has_preempted.then_some(done).into_iter().collect() }
     }
 
-    /// Returns whether the node that sent `response` has preempted a sold response.
+    /// Returns whether the peer that sent `response` freed capacity by canceling a marketplace buyer's request.
     pub(super) fn parse_response(response: &SettingsMessage) -> bool {
         response.known.iter().any(|known| known.name == Self::NAME)
     }

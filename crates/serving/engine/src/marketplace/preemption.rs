@@ -6,14 +6,17 @@ use base::clock;
 use raft::SettingsMessage;
 use std::time::Duration;
 
-/// The maximum time that another node can take to respond. The exchange adds the measured round trip.
+/// How long to wait for another node to respond to a preemption request. The measured round-trip time to that node is
+/// added to this timeout.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The time for which other nodes are not queried again after none had a sale to preempt.
+/// How long to pause preemption requests to other nodes after all of them reported that they had no buyer's request to
+/// cancel.
 const NO_SALES_BACKOFF: Duration = Duration::from_secs(1);
 
 impl Marketplace {
-    /// Preempts the newest sold response in `pool` on one node.
+    /// Frees capacity in `pool` by canceling the newest response that is being generated for a marketplace buyer. Tries
+    /// this node first, then the other nodes until one succeeds.
     pub async fn preempt(self, pool: String) {
         let Some(member) = self.member() else { return };
         if member.sales.preempt_newest(&pool) {

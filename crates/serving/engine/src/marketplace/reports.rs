@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::oneshot::{self, Receiver, Sender};
 
-/// The maximum number of rows in one request to the marketplace.
+/// The maximum number of usage reports in one request to the marketplace.
 const ROWS_MAX: usize = 100;
 
-/// The maximum number of rows that wait in memory for a slow or full disk.
+/// The maximum number of usage reports that can wait in memory while the disk is slow or full.
 const QUEUED_MAX: usize = 50_000;
 
 /// The on-disk queue of usage reports. Clones share the same queue.
 #[derive(Clone, Debug)]
 pub(super) struct Reports(Arc<Inner>);
 
-/// A row that is not on disk yet.
+/// A usage report that has not been written to disk yet.
 #[derive(Debug)]
 struct PendingReport {
     file_name: String,
@@ -35,16 +35,17 @@ struct Inner {
     folder: PathBuf,
     /// Whether there may be report files to send.
     has_pending_files: AtomicBool,
-    /// The rows that are waiting to be written, oldest first.
+    /// The usage reports that are waiting to be written to disk, oldest first.
     queue: Mutex<VecDeque<PendingReport>>,
-    /// Held by the thread that writes the queue.
+    /// The lock that ensures that only one thread at a time writes queued reports to disk.
     writer: Mutex<()>,
-    /// Whether a thread is about to write the queue. It limits a stalled disk to one waiting thread.
+    /// Whether a thread has already been scheduled to write the queue to disk. The flag prevents blocked threads from
+    /// piling up while the disk is stalled.
     is_write_due: AtomicBool,
 }
 
 impl Inner {
-    /// Writes the queued rows to disk. A row that cannot be written stays in the queue.
+    /// Writes each queued usage report to its own file. A report that cannot be written stays in the queue.
     fn write_queue(&self) -> std::io::Result<()> {
         let _writer = self.writer.lock();
         self.is_write_due.store(false, Ordering::SeqCst);
@@ -72,8 +73,8 @@ impl Reports {
         }))
     }
 
-    /// Queues a row, which another thread writes to disk immediately. A second row for the same response replaces the
-    /// first.
+    /// Queues the usage report `row`, which a background thread writes to disk immediately. `side` is `buyer` or
+    /// `supplier`. A second report for the same response replaces the first.
     ///
     /// The receiver completes when the row is on disk.
     pub(super) fn enqueue(&self, side: &str, row: &Value) -> Receiver<()> {
@@ -98,7 +99,7 @@ impl Reports {
         receiver
     }
 
-    /// Waits until all queued rows are on disk.
+    /// Waits until all queued usage reports have been written to disk.
     pub(super) async fn flush(&self) -> std::io::Result<()> {
         if self.0.queue.lock().is_empty() {
             return Ok(());
@@ -107,7 +108,8 @@ impl Reports {
         jobs::blocking::run(move || inner.write_queue()).await
     }
 
-    /// Sends a batch of pending reports. Returns the number of rows that the marketplace acknowledged.
+    /// Sends a batch of pending usage reports to the marketplace. Returns the number of reports that the marketplace
+    /// acknowledged.
     pub(super) async fn send_pending(&self, service: &MarketplaceClient) -> Result<usize, String> {
         if !self.0.has_pending_files.swap(false, Ordering::AcqRel) {
             return Ok(0);

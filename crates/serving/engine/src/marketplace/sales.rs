@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio_util::sync::CancellationToken;
 
-/// The sold responses that are in progress. Clones share the same state.
+/// The responses that this node is currently generating for marketplace buyers. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sales(Arc<Inner>);
 
@@ -42,7 +42,8 @@ impl Sales {
         RunningSale { sales: self.clone(), number, preempted }
     }
 
-    /// Preempts the newest sale in `pool`. Returns `false` if there is none.
+    /// Cancels the newest response that is running for a marketplace buyer in `pool`, to free its capacity. Returns
+    /// `false` if there is none.
     pub(super) fn preempt_newest(&self, pool: &str) -> bool {
         let running = self.0.running.lock();
         let newest = running.values().rfind(|sale| *sale.pool == *pool && !sale.preempted.is_cancelled());

@@ -24,12 +24,13 @@ const STALE_US_MAX: u64 = 24 * 3_600_000_000;
 /// The minimum delay before a failed discovery is retried.
 const RETRY_DELAY_US: u64 = 5_000_000;
 
-/// Returns the time for which a result is fresh. An empty result expires sooner, because a seller may have appeared.
+/// Returns how long a supplier discovery result stays fresh, in microseconds. This is normally `fresh_us`, but an empty
+/// result expires after `RETRY_DELAY_US`, because a seller may have appeared.
 fn result_ttl_us(suppliers: &[Arc<Target>], fresh_us: u64) -> u64 {
     if suppliers.is_empty() { RETRY_DELAY_US } else { fresh_us }
 }
 
-/// The minimum interval between pass renewals.
+/// The minimum interval between two renewals of the passes (access tokens) for a model's suppliers.
 const RENEWAL_INTERVAL_US: u64 = 500_000;
 
 /// The marketplace's discovery response for one model.
@@ -85,7 +86,8 @@ struct Inner {
     is_offline: bool,
     /// The error from the last marketplace health check, if it failed.
     health_error: Mutex<Option<MarketplaceError>>,
-    /// The file that persists discovery results across restarts, if the mode requires that.
+    /// The file that persists discovery results across restarts. It is set only in offline mode and in the `Cached`
+    /// degradation mode.
     file: Option<PathBuf>,
     responses: Mutex<BTreeMap<String, DiscoveryResponse>>,
     cached: Mutex<HashMap<Arc<str>, CachedSuppliers>>,
@@ -163,7 +165,8 @@ impl SupplierCache {
         }
     }
 
-    /// Fetches new passes for a model whose current passes are exhausted or nearly exhausted.
+    /// Fetches new passes (access tokens with a spending limit) for a model's suppliers. Called when the current passes
+    /// are exhausted or nearly exhausted.
     pub(super) async fn renew_passes(&self, model: &Arc<str>) {
         if !self.0.is_offline {
             // `discover` logs any failure. The current passes stay in use for as long as they are valid.
@@ -191,7 +194,8 @@ impl SupplierCache {
         self.0.cached.lock().get(model).cloned().unwrap_or_default()
     }
 
-    /// Queries the marketplace for a model's suppliers, unless another task has refreshed them in the meantime.
+    /// Queries the marketplace for a model's suppliers and caches them. Returns the cached suppliers instead if they
+    /// are younger than `fresh_us`, e.g. because another task has just refreshed them.
     async fn discover(&self, model: &Arc<str>, fresh_us: u64) -> Result<Vec<Arc<Target>>, MarketplaceError> {
         let _one = self.0.discovery_lock.lock().await;
         let known = self.cached_entry(model);
@@ -249,8 +253,8 @@ impl SupplierCache {
     }
 }
 
-/// Converts discovered suppliers to targets. A target that is already in `before` keeps its state and receives the new
-/// pass.
+/// Converts discovered suppliers to routing targets. A supplier that already has a target in `before` keeps that target
+/// and its state, and only its pass (access token) is replaced.
 fn suppliers(providers: &[DiscoveredSupplier], before: &[Arc<Target>]) -> Vec<Arc<Target>> {
     providers.iter().filter_map(|provider| target(provider, before)).collect()
 }

@@ -19,7 +19,8 @@ pub(super) fn write(out: &mut Vec<u8>, pools: &[PoolGauge]) {
     });
 }
 
-/// Calls `put` with the labels, the value and the usage of each limit that is set.
+/// Calls `put(labels, limit, used)` for each limit that is set on each pool, with the metric labels, the limit's value
+/// and its current usage.
 fn for_each_limit(pools: &[PoolGauge], mut put: impl FnMut(&[(&str, &str)], u64, u64)) {
     for pool in pools {
         let limits = &pool.limits;

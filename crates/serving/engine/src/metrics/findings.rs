@@ -3,7 +3,8 @@
 use super::text::Family;
 use store::usage::Journal;
 
-/// Writes a gauge for each active kind of issue, for use in alerts, followed by the resource gauges.
+/// Writes a Prometheus gauge for each kind of active issue in `kinds`, for use in alerts. Then writes gauges for free
+/// disk space, the usage record backlog and open files.
 pub fn write(out: &mut Vec<u8>, kinds: &[String], journal: &Journal) {
     let mut family =
         Family::gauge(out, "tokligence_finding", "Active issues that `gateway doctor` reports, with the value 1.");

@@ -20,7 +20,7 @@ struct JobCollector {
     descriptions: Vec<Desc>,
 }
 
-/// The values of one scrape.
+/// The background job metrics, which are created and filled for each Prometheus scrape.
 struct Families {
     last_success: IntGaugeVec,
     failures: IntCounterVec,

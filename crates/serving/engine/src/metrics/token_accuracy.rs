@@ -3,10 +3,12 @@
 use gateway_config::Tokenizer;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
 
-/// Buckets for the ratio of counted to reported tokens. A ratio below 1 means that too few tokens were reserved.
+/// Histogram buckets for the ratio of the gateway's input token count to the provider's count. A ratio below 1 means
+/// that too few tokens were reserved.
 const RATIO_BUCKETS: [f64; 11] = [0.5, 0.8, 0.9, 0.95, 1.0, 1.05, 1.1, 1.25, 1.5, 2.0, 4.0];
 
-/// The token count ratio histograms, one per tokenizer.
+/// One histogram per tokenizer of the ratio between the gateway's input token count and the count that the provider
+/// reports.
 #[derive(Debug)]
 pub struct TokenAccuracy(Vec<(Tokenizer, Histogram)>);
 

@@ -4,7 +4,8 @@ use ledger::model::Priority;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-/// A group of requests that share a turn in the queue.
+/// The unit of fairness in the overload queue: all requests with the same priority and API key. Classes of equal
+/// priority get equal shares of the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Class {
     pub priority: Priority,
@@ -25,15 +26,15 @@ pub(super) struct QueuedItem<T> {
     pub(super) item: T,
 }
 
-/// The position of a class: its priority, the virtual time at which its next item is paid for, and a sequence number
-/// that breaks ties.
+/// The sort key that determines which class of requests is served next: the priority, the virtual finish time of the
+/// class's next item, and a sequence number that breaks ties.
 type SchedulePosition = (Priority, u64, u64);
 
 /// A fair queue that is ordered by virtual finish time.
 pub(super) struct FairQueue<T> {
     /// The queued items by class. No list is empty.
     items: HashMap<Class, VecDeque<QueuedItem<T>>>,
-    /// The service order. Each class in `items` has exactly one turn.
+    /// The classes of requests in the order in which they will be served. Each class in `items` has exactly one entry.
     turns: BTreeMap<SchedulePosition, Class>,
     sequence: u64,
     len: usize,
@@ -70,8 +71,8 @@ impl<T> FairQueue<T> {
         self.pop_in_order(|_| false)
     }
 
-    /// Takes an item of the class whose turn it is: the newest if `newest_first` returns true for the class, and
-    /// otherwise the oldest.
+    /// Removes and returns an item from the class that is next to be served. Takes that class's newest item if
+    /// `newest_first` returns `true` for the class, and its oldest item otherwise.
     pub(super) fn pop_in_order(&mut self, newest_first: impl FnOnce(Class) -> bool) -> Option<QueuedItem<T>> {
         let (position, class) = self.turns.first_key_value()?;
         self.pop_at(*position, newest_first(*class))
@@ -81,7 +82,8 @@ impl<T> FairQueue<T> {
         self.items.contains_key(&class)
     }
 
-    /// Takes the next item of the highest waiting priority whose class has at most `backlog_max` items.
+    /// Removes and returns the oldest item of the next class that has at most `backlog_max` queued items. Only classes
+    /// with the highest priority in the queue are considered.
     pub(super) fn pop_small_backlog(&mut self, backlog_max: usize) -> Option<QueuedItem<T>> {
         let (highest, ..) = *self.turns.first_key_value()?.0;
         let mut turns = self.turns.iter().take_while(|((priority, ..), _)| *priority == highest);

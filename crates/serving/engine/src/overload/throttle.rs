@@ -10,36 +10,41 @@ use super::fair_queue::{Class, FairQueue, QueuedItem};
 use ledger::model::Priority;
 use tokio::sync::oneshot::Sender;
 
-/// The longest acceptable round. A request needs about five rounds from its first byte to its response.
+/// The target duration of a round, which is one pass through the runtime's task queue. After a longer round, the
+/// throttle lets fewer requests start. A request needs about five rounds from its first byte to its response.
 const TARGET_DELAY_US: u64 = 5_000;
-/// The round length above which backlogs are paused. If rounds take this long with the smallest allowance, running
+/// The duration of a round (one pass through the runtime's task queue) above which the throttle can pause, and stop
+/// starting requests from large backlogs. If rounds take this long even when very few requests start, the running
 /// requests already use all of the CPU.
 pub(super) const PAUSE_DELAY_US: u64 = 10_000;
-/// The largest allowance, in units of work per round.
+/// The maximum amount of request work, in cost units, that can start in one pass through the runtime's task queue.
 const ALLOWANCE_MAX: u64 = 128;
-/// The largest backlog of a class that can still start requests during a pause, at one request per round.
+/// The maximum number of queued requests that a class (an API key at one priority) can have and still be served while
+/// the throttle is paused. One such request starts per pass through the runtime's task queue.
 const SMALL_BACKLOG: usize = 8;
 
-/// The time after which a queue that has not been empty counts as a standing queue. Until then, this is also the
-/// longest wait.
+/// How long the queue must stay non-empty to count as sustained overload rather than a burst. During a burst, this is
+/// also the longest that a request can wait before it is shed.
 const BURST_US: u64 = 2_000_000;
-/// The longest wait in a standing queue.
+/// The longest that a request can wait before it is shed during sustained overload.
 const STANDING_WAIT_US: u64 = 500_000;
-/// The longest wait while the queues are over their capacity.
+/// The longest that a request can wait before it is shed when overload is sustained and the queues also exceed their
+/// capacity.
 const CROWDED_WAIT_US: u64 = 100_000;
 /// The interval of the check for requests that have waited too long.
 const EXPIRY_INTERVAL_US: u64 = 25_000;
-/// The maximum time that one round adds to a wait. A longer round means that the process was stopped, which is not
-/// overload.
+/// The maximum time that one round (a pass through the runtime's task queue) adds to a request's measured wait. A
+/// longer round means that the process was suspended, which should not count as overload.
 const ROUND_COUNTED_US: u64 = 100_000;
 
-/// The interval at which one unit of work is rejected while other requests wait to start. This rate takes about 3% of a
-/// core.
+/// The pacing interval for 503 responses to shed requests, per unit of request cost. It applies while other requests
+/// are waiting to start, and keeps the cost of rejections to about 3% of a core.
 const REJECTION_INTERVAL_US: u64 = 2_000;
-/// The maximum delay before a shed request receives its 503, regardless of pacing.
+/// The maximum time that a shed request waits for its 503 response. Responses are normally paced to save CPU, but after
+/// this time the response is sent immediately.
 const REJECTION_DELAY_MAX_US: u64 = 30_000_000;
 
-/// The outcome of a wait.
+/// The overload throttle's decision for a queued request: either it can start, or it is shed with a 503 response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Start,
@@ -47,21 +52,26 @@ pub enum Verdict {
 }
 
 pub(super) struct Throttle {
-    /// The units of work that may start in each round.
+    /// The amount of request work, in cost units, that may start in each round (one pass through the runtime's task
+    /// queue). It shrinks after slow rounds and grows after fast ones.
     allowance: u64,
-    /// The part of the allowance that is left in this round.
+    /// The amount of request work, in cost units, that can still start before the throttle next replenishes it from
+    /// `allowance`.
     credit: u64,
-    /// The number of exempt requests in this round.
+    /// The number of requests that have bypassed the throttle since `credit` was last replenished. Each adds one unit
+    /// to the next `credit`.
     exempt: u64,
     waiting: FairQueue<Sender<Verdict>>,
     /// The shed requests that have not had their response yet.
     shed: FairQueue<Sender<Verdict>>,
-    /// The maximum number of requests that this throttle and the runtime's other throttle should hold together.
+    /// The limit on queued requests, counted across both of the runtime's throttles. Above it, requests are shed and
+    /// rejected sooner.
     capacity: usize,
-    /// The number of requests that the other throttle holds.
+    /// The number of requests that are queued in the runtime's other throttle. They count toward `capacity` too.
     held_elsewhere: usize,
     has_rounds: bool,
-    /// The total length of all rounds. The following times are on this clock.
+    /// The throttle's virtual clock, in microseconds, which advances by each delay that is reported to the throttle.
+    /// All other timestamps in this struct use this clock.
     clock_us: u64,
     last_empty_us: u64,
     next_expiry_us: u64,
@@ -115,20 +125,24 @@ impl Throttle {
         self.clock_us - self.last_empty_us >= BURST_US
     }
 
-    /// Returns whether the caller must start reporting rounds. The credit is renewed before it runs out, so normal
-    /// traffic never waits.
+    /// Returns `true` if the caller must now start measuring queue delays and reporting them with `end_round`, which
+    /// replenishes the credit for starting requests. This happens once half of the credit is used or a request is
+    /// queued, so that normal traffic never has to wait.
     pub(super) fn start_rounds(&mut self) -> bool {
         let is_needed = !self.has_rounds && (self.credit <= self.allowance / 2 || !self.waiting.is_empty());
         self.has_rounds |= is_needed;
         is_needed
     }
 
-    /// Adds time that counts toward the waits of requests, but is not part of a round.
+    /// Advances the throttle's clock by `elapsed_us`, capped at `ROUND_COUNTED_US`. The time counts toward the waits of
+    /// queued requests, but does not affect how many requests may start.
     pub(super) fn advance_time(&mut self, elapsed_us: u64) {
         self.clock_us += elapsed_us.min(ROUND_COUNTED_US);
     }
 
-    /// Ends a round of this length, and starts or sheds requests. Returns whether the caller must report another round.
+    /// Reports that one pass through the monitored queue (a round) took `delay_us`. Adjusts how much work may start,
+    /// then starts or sheds queued requests. Returns `true` if requests are still queued, so that the caller must
+    /// report another round.
     pub(super) fn end_round(&mut self, delay_us: u64) -> bool {
         self.advance_time(delay_us);
         self.allowance = next_allowance(self.allowance, delay_us);
@@ -185,8 +199,8 @@ impl Throttle {
         }
     }
 
-    /// Sends the 503 responses that pacing or unused credit allows, plus any that are needed to stay within the
-    /// capacity.
+    /// Releases shed requests so that they receive their 503 responses. Rejections are paced to save CPU, but more are
+    /// released if there is spare CPU credit or the queues exceed their capacity.
     fn reject_shed(&mut self) {
         // Unused pacing time accumulates for at most one long round.
         self.next_rejection_us = self.next_rejection_us.max(self.clock_us.saturating_sub(PAUSE_DELAY_US));
@@ -206,8 +220,8 @@ impl Throttle {
     }
 }
 
-/// Returns the class of a request in the rejection queue. That queue ignores priority, so that no flood delays another
-/// key's 503.
+/// Returns the class under which a shed request waits for its 503 response. All priorities become equal, so that a
+/// flood of high-priority requests cannot delay another API key's 503.
 fn class_when_shed(class: Class) -> Class {
     Class { priority: Priority(0), ..class }
 }

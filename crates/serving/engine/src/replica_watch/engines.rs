@@ -14,8 +14,9 @@ use std::time::Duration;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// The default number of llama.cpp slots. The default slots share one context. Source: `--parallel` and `--kv-unified`
-/// in llama.cpp's `tools/server/README.md`.
+/// The default number of llama.cpp slots (concurrent requests). With this default, all slots share one context, so the
+/// context size is not multiplied by the slot count. Source: `--parallel` and `--kv-unified` in llama.cpp's
+/// `tools/server/README.md`.
 const LLAMA_SHARED_SLOTS: u32 = 4;
 
 /// The reason that a query to an engine failed.
@@ -29,7 +30,7 @@ pub(super) enum EngineError {
     Status(&'static str, u16),
 }
 
-/// One replica of a target.
+/// A client that queries the inference engine of one replica for its health, capacity and load.
 pub(super) struct Engine<'a> {
     pub(super) client: &'a Client,
     pub(super) target: &'a Target,
@@ -47,7 +48,8 @@ impl Engine<'_> {
         if status.is_success() { Ok(()) } else { Err(EngineError::Status(path, status.as_u16())) }
     }
 
-    /// Returns the engine's slot count and KV cache size, as far as endpoints other than `/metrics` report them.
+    /// Fetches the engine's capacity (concurrent request slots and KV cache size) by trying the info endpoints of the
+    /// known engines. Values that no endpoint reports are `None`. Does not read `/metrics`.
     pub(super) async fn fetch_capacity(&self) -> Result<EngineMetrics, EngineError> {
         for path in ["/props", "/get_server_info", "/info", "/api/version"] {
             let (status, text) = self.get(path).await?;

@@ -11,7 +11,8 @@ const RUNNING_METRICS: [&str; 4] =
 const WAITING_METRICS: [&str; 4] =
     ["vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size"];
 
-/// The metrics for KV cache utilization, from 0 to 1. Earlier vLLM releases use the second name.
+/// The names that inference engines use for the KV cache utilization metric, whose value is from 0 to 1. Older vLLM
+/// releases use `vllm:gpu_cache_usage_perc`.
 const CACHE_USAGE_METRICS: [&str; 3] = ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage"];
 const USED_TOKENS_METRICS: [&str; 2] = ["sglang:num_used_tokens", "tgi_batch_current_max_tokens"];
 

@@ -20,26 +20,28 @@ use store::usage::{BillingDetails, RequestId};
 /// A decision by the leader and a fetch from another node take about 1 s at the largest supported distance (150 ms).
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The number of cache misses between two counts of the ledger's claims.
+/// The number of cache misses after which the active claims in the ledger are counted again. Each cache entry uses one
+/// claim, and the cache stops growing at half of the ledger's claim limit.
 ///
 /// Half of the claim limit is kept for idempotency keys, because a request with an idempotency key is rejected if it
 /// cannot get a claim.
 const MISSES_PER_RECOUNT: usize = 4_096;
 
-/// The header of a stored response that records its usage.
+/// The internal header in which a cached response stores its token usage, so that cache hits can be priced.
 const USAGE_HEADER: &str = "x-tokligence-used";
 
 /// The result of a cache lookup.
 pub enum CacheLookup {
-    /// The cached response, its usage and its provider's prompt cache write percentages.
+    /// A cached response was found. The values are the response, its token usage, and the provider's cost of
+    /// short-lived and long-lived prompt cache writes as percentages of the input price.
     Hit(SavedResponse, Box<Usage>, [u64; 2]),
-    /// No response is cached, so this request's response should be stored.
+    /// No response is cached. The value is the claim with which this request stores its response in the cache.
     Miss(ResponseClaim),
 }
 
 impl ResponseStore {
-    /// Looks up the cached response for the request hash `name`. If `new` is set, any cached response is bypassed.
-    /// Returns `None` if the cache is unavailable or full.
+    /// Looks up the cached response for the request whose hash is `name`. If `new` is `true`, any cached response is
+    /// discarded and the lookup is a miss. Returns `None` if the cache is unavailable or full.
     pub async fn lookup_cache(
         self: &Arc<Self>,
         terms: &TenantCacheSettings,
@@ -90,12 +92,12 @@ impl ResponseStore {
         self.retention_hours.saturating_mul(3_600)
     }
 
-    /// Returns the number and total size in bytes of this node's responses in a cache.
+    /// Returns the number of responses that this node has cached for the tenant `scope`, and their total size in bytes.
     pub fn cache_size(&self, scope: Scope) -> (u64, u64) {
         self.disk_space.owner_usage(owner(scope))
     }
 
-    /// Deletes a cache's responses from this node's disk.
+    /// Deletes all cached responses of the tenant `scope` from this node's disk.
     pub async fn remove_cached(&self, scope: Scope) {
         let paths: Vec<_> =
             self.disk_space.remove_owner(owner(scope)).into_iter().map(|name| self.path(name)).collect();
@@ -104,8 +106,8 @@ impl ResponseStore {
     }
 }
 
-/// Returns the owner ID of a cache. A cache has its own share of the disk, separate from its API key's idempotent
-/// responses.
+/// Returns the ID under which the disk usage of a tenant's response cache is tracked. It differs from the tenant's own
+/// ID, so that cached responses and an API key's idempotent responses get separate shares of the disk.
 fn owner(scope: Scope) -> [u8; 16] {
     scope.id.map(|byte| !byte)
 }
@@ -120,7 +122,9 @@ fn hit(mut stored: SavedResponse) -> Option<CacheLookup> {
 }
 
 impl SavedResponse {
-    /// Attaches the usage by which the response is priced when it is served from the cache.
+    /// Stores the token usage in a header of the response, so that later cache hits can be priced.
+    /// `cache_write_percent` is the provider's cost of short-lived and long-lived prompt cache writes, as percentages
+    /// of the input price.
     #[must_use]
     pub fn with_usage(mut self, usage: &Usage, cache_write_percent: [u64; 2]) -> Self {
         // A hit is charged at the requested model's price, whichever model produced the response.

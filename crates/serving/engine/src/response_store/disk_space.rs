@@ -11,10 +11,11 @@ use store::disk_share::{bytes_to_free, reserve};
 /// The smallest unit of space that file systems allocate.
 const BLOCK_BYTES: u64 = 4_096;
 
-/// The number of bytes that are read from a file to find its head.
+/// The number of bytes that are read from the start of a response file to find the API key that owns it.
 const HEAD_MAX: u64 = 4_096;
 
-/// The ID of an API key. It is all zeros for responses from builds that did not record the owner.
+/// The ID of the API key or response cache that a stored response belongs to. It is all zeros for responses that were
+/// written by older builds, which did not record an owner.
 pub(super) type Owner = [u8; 16];
 
 /// A request ID, which is also the file name of the response. IDs increase over time.
@@ -46,8 +47,9 @@ impl DiskSpace {
         Self { capacity_bytes, usage: Mutex::default() }
     }
 
-    /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
-    /// overall. Returns `None` if the response does not fit even after eviction.
+    /// Reserves disk space for a new response, and returns the IDs of the responses that the caller must delete to make
+    /// room. The owner's own oldest responses are evicted first, then the oldest overall. Returns `None` if the
+    /// response does not fit even after eviction.
     pub(super) fn allocate(&self, owner: Owner, name: ResponseFileId, bytes: u64) -> Option<Vec<ResponseFileId>> {
         let size = bytes.div_ceil(BLOCK_BYTES) * BLOCK_BYTES;
         let mut usage = self.usage.lock();

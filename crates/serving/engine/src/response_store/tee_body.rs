@@ -17,7 +17,8 @@ pub struct TeeBody {
     /// The wrapped body, or `None` after it has ended.
     inner: Option<Body>,
     copy: Option<ResponseCopy>,
-    /// The future that stores the response, and the last chunk, which is held back until the future completes.
+    /// Set while the copied response is being saved: the future that saves it, and the body's last chunk. That chunk is
+    /// held back so that the client sees the end of the response only after it has been stored.
     pending_save: Option<(BoxFuture<'static, ()>, Option<Bytes>)>,
 }
 

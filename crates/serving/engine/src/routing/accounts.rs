@@ -22,23 +22,27 @@ pub struct Account {
     pub(crate) name: Arc<str>,
 }
 
-/// The origin of the reasoning signatures in a conversation.
+/// Identifies the provider account that signed the reasoning blocks in a conversation. Other accounts at that provider
+/// reject those signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignatureOrigin {
     /// The account that produced the latest signatures.
     pub(crate) account: Account,
-    /// Whether other accounts have signed too, in which case every account would reject some signatures.
+    /// Whether the conversation can contain signatures from more than one account. If so, no account would accept all
+    /// of them.
     is_mixed: bool,
 }
 
 impl SignatureOrigin {
-    /// Returns whether `account` would reject these signatures.
+    /// Returns whether `account` would reject the conversation's signed reasoning blocks, because another account
+    /// signed some or all of them.
     pub(crate) fn is_foreign_to(&self, account: &Account) -> bool {
         self.is_mixed || self.account.dialect == account.dialect && self.account != *account
     }
 }
 
-/// The origins of reasoning signatures, by conversation.
+/// An LRU cache that records, for each conversation hash, which provider account signed the conversation's reasoning
+/// blocks.
 #[derive(Debug)]
 pub struct ConversationAccounts(Mutex<LruCache<u64, SignatureOrigin>>);
 
@@ -50,7 +54,8 @@ impl Default for ConversationAccounts {
 }
 
 impl ConversationAccounts {
-    /// Returns the origin of a conversation's signatures, or `None` if no model has responded in it yet.
+    /// Returns which provider account signed a conversation's reasoning blocks. Returns `None` if the conversation has
+    /// no model response yet or is not tracked.
     pub(crate) fn get(&self, conversation: Conversation) -> Option<SignatureOrigin> {
         let mut known = self.0.lock();
         let answered = conversation.first_exchange_hash?;

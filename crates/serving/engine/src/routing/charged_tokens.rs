@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The smoothing factor. Each prompt has a weight of `1 / SMOOTHING_FACTOR` in the moving average.
 const SMOOTHING_FACTOR: u64 = 32;
 
-/// Decaying sums of the input tokens that the gateway counted and of the tokens that were finally charged to the
-/// limits.
+/// Tracks what fraction of the gateway's estimated input tokens is finally charged against rate limits. It keeps an
+/// exponentially decaying sum of the estimated tokens and another of the charged tokens.
 #[derive(Debug, Default)]
 pub struct ChargedTokenRatio {
     estimated: AtomicU64,
@@ -28,7 +28,8 @@ impl ChargedTokenRatio {
         u64::try_from(part).unwrap_or(prompt).max(prompt.min(1))
     }
 
-    /// Records that `counted` tokens were charged for a prompt that the gateway counted as `prompt` tokens.
+    /// Updates the ratio with a completed request. `prompt` is the gateway's estimate of the input tokens, and
+    /// `counted` is the number that was finally charged against the limits.
     pub fn record(&self, counted: u64, prompt: u64) {
         for (sum, tokens) in [(&self.estimated, prompt), (&self.charged, counted)] {
             let next = |sum: u64| Some((sum - sum / SMOOTHING_FACTOR).saturating_add(tokens));

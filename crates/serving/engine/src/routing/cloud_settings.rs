@@ -23,8 +23,8 @@ pub struct CloudSettings {
     pub identity: Option<Arc<CloudIdentity>>,
     pub(crate) region: String,
     project: Option<String>,
-    /// The root URL for endpoints outside the base URL: Bedrock's native API, and the Responses API next to an Azure
-    /// deployment.
+    /// The URL prefix for endpoints that are not under the target's base URL. These are Bedrock's native API, and
+    /// Azure's Responses API when the base URL points to a deployment.
     root: Option<Url>,
     /// Whether the operator allows all beta features to be forwarded.
     forwards_all_betas: bool,
@@ -64,8 +64,8 @@ impl CloudSettings {
         }
     }
 
-    /// Returns whether the target serves OpenAI's own models, and whether it offers the Responses API for them in
-    /// addition to chat completions.
+    /// Returns two flags for `model` at this cloud: first whether it is one of OpenAI's own models, and then whether
+    /// the cloud offers the Responses API for it in addition to Chat Completions.
     ///
     /// Azure's older URL format supports the Responses API only in some versions.
     pub(super) fn openai_support(&self, model: &str) -> (bool, bool) {
@@ -99,8 +99,9 @@ impl CloudSettings {
         }
     }
 
-    /// Returns the base URL and full path for a path from [`Cloud::path`]. Returns `None` for Vertex AI if neither the
-    /// target nor the identity specifies a project.
+    /// Returns the base URL and the path with which to call `path`, which comes from [`Cloud::path`]. For Vertex AI,
+    /// the path is prefixed with the project and region, and `None` is returned if neither the target's settings nor
+    /// `project` specify a project.
     pub(crate) fn address<'a>(&'a self, base: &'a Url, path: &str, project: Option<&str>) -> Option<(&'a Url, String)> {
         let is_beside =
             path.starts_with(INVOKE_PATH) || self.api == Cloud::Azure && path == Wire::Responses.path("", false);

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The minimum interval between log messages about falling back to the previous key.
 const LOG_INTERVAL_US: u64 = 60_000_000;
 
-/// The time for which requests try the previous key first, after an admission expired before the provider had rejected
-/// the new key.
+/// How long requests try the previous provider API key before the new one. This period starts when the provider took so
+/// long to reject the new key that a request's admission expired before it could retry with the previous key.
 const PREFER_PREVIOUS_US: u64 = 10_000_000;
 
 /// The header name and value prefix with which a target expects its API key.
@@ -67,7 +67,7 @@ impl Credential {
         &self.value.as_bytes()[self.key_offset..]
     }
 
-    /// Returns the API key as the text from which it was created.
+    /// Returns the API key as a string, without the header's prefix such as `Bearer `.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.key()).into_owned()
     }
@@ -98,8 +98,8 @@ pub struct Credentials {
     pub header_format: KeyHeaderFormat,
     /// The key from the configuration.
     pub configured: Option<Credential>,
-    /// The keys in effect. The lock is written only on rotation, and readers hold it just long enough to increment two
-    /// reference counts.
+    /// The current and previous provider API keys. The lock is rarely contended, because it is written only when a key
+    /// is rotated and readers only make a cheap clone.
     active: RwLock<ActiveKeys>,
     logged_us: AtomicU64,
     /// The wall-clock time until which requests try the previous key first.
@@ -137,7 +137,8 @@ impl Credentials {
         }
     }
 
-    /// Records that a request fell back to its second key.
+    /// Records that the provider rejected the first API key that a request tried, so that the request fell back to the
+    /// key `second`.
     ///
     /// If the fallback came too late for the request's admission (`was_late`), later requests try that key first.
     /// Otherwise they would be late too.

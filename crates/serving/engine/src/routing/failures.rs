@@ -65,8 +65,8 @@ pub(crate) enum FailureKind {
     Connect,
     /// The upstream provably did not process the request.
     Unprocessed(UnprocessedReason),
-    /// An idle connection was closed within a round trip of the request. The close most likely crossed the request on
-    /// the wire.
+    /// The upstream closed an idle connection within one round trip after the request was sent. It most likely closed
+    /// the connection before the request arrived, and so did not process it.
     IdleClose,
     /// The connection or the stream broke. The upstream may have processed the request.
     Broken,

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 /// The number of distinct callers that must receive a 403 before the key is considered at fault.
 const CALLER_THRESHOLD: usize = 3;
 
-/// The window in which those callers must receive a 403.
+/// The time window in which `CALLER_THRESHOLD` distinct callers must each receive a 403 for the gateway's provider API
+/// key to be considered at fault.
 const DETECTION_WINDOW: Duration = Duration::from_secs(60);
 
 /// The callers that a target has rejected with 403 since its last successful response.

@@ -5,7 +5,8 @@
 //! best score wins. Adding or removing a target therefore moves only that target's conversations. Source:
 //! Schindelhauer, Schomaker, "Weighted distributed hash tables", SPAA 2005.
 
-/// Returns the index of the home target among `(name, weight)` pairs, or `None` if no target has a positive weight.
+/// Picks a conversation's preferred target by weighted rendezvous hashing, and returns its index in `targets`, a list
+/// of `(name, weight)` pairs. Returns `None` if no target has a positive weight.
 pub(super) fn choose<'a>(conversation: u64, targets: impl Iterator<Item = (&'a str, u32)>) -> Option<usize> {
     let scores = targets.enumerate().filter(|&(_, (_, weight))| weight > 0).map(|(number, (name, weight))| {
         // Map the hash to a uniform number in (0, 1), then to an exponentially distributed score scaled by the weight.

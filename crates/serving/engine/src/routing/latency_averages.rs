@@ -5,18 +5,20 @@ use super::stall_detection::StallThresholds;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The number of requests over which the current and the recent average are taken.
+/// The approximate number of recent requests that the fastest-moving latency average covers. That average predicts the
+/// next request's wait. `RECENT_SAMPLES` is the equivalent for the average that detects slowdowns.
 const CURRENT_SAMPLES: f64 = 3.0;
 const RECENT_SAMPLES: f64 = 8.0;
 
-/// The minimum number of requests in the long-term average, and the time in seconds that it spans after that.
+/// The number of initial samples that the long-term latency average weights equally. After that many samples, the
+/// average decays by elapsed time, over `BASELINE_WINDOW_S` seconds.
 ///
 /// The span does not depend on the request rate, so a provider that has slowed down still counts as slow after clients
 /// have been waiting for a while.
 const BASELINE_SAMPLES: f64 = 20.0;
 const BASELINE_WINDOW_S: f64 = 3_600.0;
 
-/// The time without a response after which the current average is discarded.
+/// The time without any response after which the short-term latency average is considered stale and is discarded.
 const CURRENT_AVERAGE_TTL: Duration = Duration::from_secs(20);
 
 /// The moving averages of one target's time to first token, in seconds.
@@ -31,7 +33,7 @@ pub(super) struct LatencyAverages {
 }
 
 impl LatencyAverages {
-    /// Records a response that started after `wait`.
+    /// Adds one latency sample to the averages. `wait` is the request's time to first token.
     pub(super) fn record(&mut self, wait: Duration, now: Instant) {
         let seconds = wait.as_secs_f64();
         let pause = self.last_response_at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
@@ -51,7 +53,7 @@ impl LatencyAverages {
         self.last_response_at = Some(now);
     }
 
-    /// Returns the expected wait of the next request, or `None` if there was no recent response.
+    /// Returns the expected time to first token of the next request, or `None` if there was no recent response.
     ///
     /// `is_idle` means that no request is waiting at the target. In that case the long-term average caps the estimate,
     /// because a queue that has drained does not delay the next request.
@@ -65,7 +67,8 @@ impl LatencyAverages {
         self.last_response_at.map(|_| Duration::from_secs_f64(self.baseline_s))
     }
 
-    /// Returns the recent and long-term averages if the recent average is much higher.
+    /// Returns the recent and the long-term average time to first token, in that order, if the target has slowed down.
+    /// That means a recent average of at least one second and at least four times the long-term average.
     pub(super) fn slowdown(&self) -> Option<[Duration; 2]> {
         let is_slow = self.recent_s >= 1.0 && self.recent_s >= 4.0 * self.baseline_s;
         is_slow.then(|| [self.recent_s, self.baseline_s].map(Duration::from_secs_f64))
@@ -81,8 +84,9 @@ impl LatencyAverages {
         StallThresholds { silence: threshold_min.max(usual * 2), total_wait: (threshold_min * 6).max(usual * 12) }
     }
 
-    /// Returns the timeout for a request that probes whether the target has recovered. `threshold_min` is the same as
-    /// for `stall_thresholds`.
+    /// Returns the timeout for a probe request that tests whether an unresponsive target has recovered. It is based on
+    /// the target's usual latency and on `threshold_min`, the configured minimum silence before a target counts as
+    /// unresponsive.
     pub(super) fn trial_timeout(&self, threshold_min: Duration) -> Duration {
         self.baseline().map_or(threshold_min * 3, |usual| (threshold_min / 3).max(usual * 4))
     }

@@ -31,7 +31,7 @@ const NAMED_WINDOWS: [(&str, u64); 6] =
 /// One rate limit as reported by a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProviderLimit {
-    /// The remaining units, out of a total of `limit`.
+    /// The number of requests or tokens that the provider reports as still available.
     pub(super) remaining: u64,
     pub(super) limit: Option<u64>,
     /// The time until the limit is fully replenished.
@@ -56,7 +56,7 @@ struct LimitHeaderName<'a> {
     kind: usize,
     /// The window in seconds, if the name specifies one.
     window_s: Option<u64>,
-    /// Whether the name omits the resource that is limited.
+    /// Whether the header name has no `requests` or `tokens` suffix, as in `x-ratelimit-remaining`.
     is_bare: bool,
     attribute: &'a str,
 }
@@ -89,7 +89,8 @@ fn parse_name(name: &str) -> Option<LimitHeaderName<'_>> {
     Some(LimitHeaderName { kind, window_s, is_bare: false, attribute })
 }
 
-/// Returns the reported limit of each type.
+/// Parses a provider's rate limit headers. Returns the limits on requests, total tokens, input tokens and output
+/// tokens, in that order, with `None` for any that is not reported.
 ///
 /// If a type has several windows, the window with the fewest remaining units is used, because it rejects requests
 /// first. `wall_us` is the local time, which is used if the response does not report the provider's time.
@@ -145,7 +146,8 @@ fn parse_limit(name: LimitHeaderName<'_>, raw: RawLimit<'_>, now_us: u64) -> Opt
     Some(ProviderLimit { remaining: units, limit: maximum, full_in, window_s })
 }
 
-/// Infers a limit's window in seconds, given that the fraction `used` refills in `full_in`.
+/// Guesses the window length of a provider's rate limit, in seconds, from its refill speed. `used` is the fraction of
+/// the limit that has been consumed, and `full_in` is the time until it is fully replenished.
 ///
 /// Most windows are one minute. A longer window is inferred only if the refill is slower by more than the one second to
 /// which some providers round.

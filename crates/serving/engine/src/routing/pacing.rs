@@ -15,15 +15,17 @@ use tokio::time::Instant;
 /// The maximum backoff. After this time, one request tests whether the upstream is still limiting.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// The ledger enforces a provider's limit reduced by `1 / MARGIN_DIVISOR`, because requests take varying times to reach
-/// the provider.
+/// Defines the safety margin on provider rate limits. The gateway enforces each reported limit minus `1 /
+/// MARGIN_DIVISOR` of it, because variable network delays can make requests arrive at the provider closer together than
+/// they were sent.
 const MARGIN_DIVISOR: u64 = 50;
 
 /// The backoff after a 429 that specifies no retry delay.
 const DEFAULT_BACKOFF: Duration = Duration::from_secs(1);
 
-/// For each limit type, whether a request consumes its token count or a single unit. Input and output tokens are not
-/// distinguished here.
+/// Whether a request is charged its token count (`true`) or one unit (`false`) against each type of provider limit:
+/// requests, total tokens, input tokens and output tokens. The pacer does not know the split between input and output,
+/// so it charges those two limits one unit.
 const TAKES_TOKENS: [bool; LIMIT_KINDS] = [false, true, false, false];
 
 /// The rate limit state of one target.
@@ -46,7 +48,7 @@ struct ReportedLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RemainingLimit {
     units: u64,
-    /// The time at which the limit is fully replenished to `limit`, if that total was reported.
+    /// The time at which the provider's rate limit will be fully replenished.
     full_at: Instant,
     limit: Option<u64>,
     since: Instant,
@@ -67,7 +69,7 @@ impl RemainingLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacingDelay {
     pub duration: Duration,
-    /// Whether the reported limits have no capacity for this request.
+    /// Whether the delay is because the provider's reported rate limits have no capacity left for this request.
     ///
     /// If `false`, the target only rejected another request, which is weaker evidence. The request can then still be
     /// tried if no other target can serve it.
@@ -109,7 +111,8 @@ impl Pacer {
         self.has_reported_limits() && self.reported.lock().out_of_credit_until.is_some_and(|until| now < until)
     }
 
-    /// Deducts a starting request of `tokens` from the remaining limits.
+    /// Deducts a request that is about to be sent, which needs `tokens` tokens, from the provider's remaining rate
+    /// limits.
     pub fn consume(&self, tokens: u64) {
         if !self.is_known.load(Ordering::Acquire) {
             return;
@@ -156,11 +159,12 @@ impl Pacer {
     }
 }
 
-/// The index of each limit type in the ledger's rate array.
+/// Maps each provider limit type (requests, total tokens, input tokens, output tokens) to its index in the ledger's
+/// `ByRate` arrays, which list total tokens before requests.
 const RATE_INDEXES: [usize; LIMIT_KINDS] = [1, 0, 2, 3];
 
-/// Builds the report that is shared with all nodes from a response's headers: the limits, their remaining units and the
-/// backoff.
+/// Converts a provider response's rate limit headers into a report for the ledger, so that all nodes respect the
+/// limits. The report contains each limit, its remaining capacity, and the backoff time after a 429.
 ///
 /// Limits are assumed to refill evenly up to their full size. Source: Anthropic, "Rate limits" (token bucket). OpenAI's
 /// reset times imply the same behavior.

@@ -46,7 +46,8 @@ pub struct ServedConfig {
     pub file: Config,
     /// The models that were added at runtime.
     pub added: AddedModels,
-    /// The file merged with the added models.
+    /// The configuration that is in effect, which is the configuration file merged with the models that were added at
+    /// runtime.
     pub served: Config,
     /// The problems that prevent this node from serving some of the added models.
     pub problems: Vec<Problem>,
@@ -177,16 +178,17 @@ impl Pools {
         Some(ResolvedModel { model: alias.cloned().unwrap_or_else(|| model.into()), pool: pool.clone() })
     }
 
-    /// Returns the model for prompts that are too long for `found`. Its context window must be strictly larger, which
-    /// guarantees that a chain of such models ends.
+    /// Returns the model that is configured to take over prompts that are too long for the model `found`. Returns
+    /// `None` unless its context window is strictly larger, which prevents cycles of such fallbacks.
     pub fn larger_context_model(&self, found: &ResolvedModel) -> Option<ResolvedModel> {
         let larger = self.find(found.pool.larger_model.as_deref()?)?;
         let bound = |pool: &Pool| pool.context_max.unwrap_or(u64::MAX);
         (bound(&larger.pool) > bound(&found.pool)).then_some(larger)
     }
 
-    /// Returns the current configuration of a target that was chosen for `found`. Returns `None` if the target was
-    /// removed, or now has another address or upstream model.
+    /// Looks up the latest version of `target`, which was chosen earlier for the model `found`, in case the
+    /// configuration has changed since. Returns `None` if the target was removed, or now has a different base URL or
+    /// upstream model.
     pub fn current_target(&self, found: &ResolvedModel, target: &Target) -> Option<Arc<Target>> {
         let pool = self.get(&found.pool.label).or_else(|| Some(self.find(&found.model)?.pool))?;
         let is_same = |current: &&Arc<Target>| {
@@ -212,7 +214,8 @@ impl Pools {
         self.table().aliases.clone()
     }
 
-    /// Returns the client headers that any target forwards in addition to the standard headers of its API format.
+    /// Returns the patterns of the extra client headers that at least one target is configured to forward upstream.
+    /// Headers that are standard for an API format are not included.
     pub fn client_headers(&self) -> Arc<[HeaderPattern]> {
         self.table().client_headers.clone()
     }
@@ -270,7 +273,9 @@ impl Table {
     }
 }
 
-/// Returns the target of the previous pool whose configuration equals `configured_as`, if any.
+/// Finds a target with the configuration `configured_as` in the previous version of a pool, so that it can be reused
+/// with its runtime state. `before` is the pool's previous configuration, and `built` is the pool that was built from
+/// it.
 fn reusable_target(
     label: &str,
     pool: &gateway_config::Pool,

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// The time for which an unresponsive target is still reported after the last request waited on it.
 const STALL_REPORT_TTL: Duration = Duration::from_secs(60);
 
-/// The maximum time that one update counts. `gateway doctor` polls every two seconds, so a longer gap means that this
-/// process was stalled.
+/// The maximum elapsed time that one update adds to stall detection. `gateway doctor` triggers an update every two
+/// seconds, so a longer gap means that this process was paused, which must not count against the target.
 const UPDATE_GAP_MAX: Duration = Duration::from_secs(4);
 
 /// The responsiveness of one target. Clones share the same state.
@@ -25,8 +25,8 @@ pub struct Responsiveness {
     state: Arc<Mutex<ResponsivenessState>>,
 }
 
-/// A pair of values, indexed by whether the response is streamed. A non-streamed response starts only when a streamed
-/// one would end.
+/// Separate values for non-streamed (index 0) and streamed (index 1) requests. Their latencies are not comparable,
+/// because a non-streamed response starts only after all of its output has been generated.
 type PerStreamMode<T> = [T; 2];
 
 #[derive(Debug, Default)]
@@ -38,8 +38,8 @@ struct ResponsivenessState {
     /// was waiting.
     updated_at: Option<Instant>,
     last_waiting_at: Option<Instant>,
-    /// The number of the request that is probing an unresponsive target, and the time until which no other request can
-    /// probe.
+    /// The probe request that is currently testing an unresponsive target: its sequence number, and the time at which
+    /// its exclusive right to probe expires.
     trial: Option<(u64, Instant)>,
     trials: u64,
 }
@@ -78,8 +78,8 @@ impl Responsiveness {
         state.stall_detector.is_stalled().then_some(state.stall_detector.duration)
     }
 
-    /// Returns the time for which the target has been unresponsive and the number of waiting requests, if a request was
-    /// recently affected.
+    /// Returns how long the target has been unresponsive and how many requests are waiting on it. Returns `None` if the
+    /// target is responsive, or if no request has waited on it within `STALL_REPORT_TTL`.
     pub fn recent_stall(&self, now: Instant) -> Option<(Duration, u32)> {
         let lasts = self.stall_duration(now)?;
         let state = self.state.lock();
@@ -107,18 +107,21 @@ impl Responsiveness {
         self.state.lock().latencies[usize::from(streamed)].trial_timeout(self.stall_threshold_min)
     }
 
-    /// Returns the expected wait of the next request, based on the latest responses.
+    /// Returns the expected time to first token of the next streamed or non-streamed request, or `None` if there was no
+    /// recent response.
     pub(crate) fn expected_wait(&self, streamed: bool, now: Instant) -> Option<Duration> {
         let state = self.state.lock();
         state.latencies[usize::from(streamed)].expected_wait(state.waiting == [0, 0], now)
     }
 
-    /// Returns the long-term average wait.
+    /// Returns the target's long-term average time to first token for streamed or non-streamed requests, or `None`
+    /// before the first response.
     pub(crate) fn baseline(&self, streamed: bool) -> Option<Duration> {
         self.state.lock().latencies[usize::from(streamed)].baseline()
     }
 
-    /// Returns the recent and long-term average waits if the recent average is much higher.
+    /// Returns the recent and the long-term average time to first token, in that order, if the target has become much
+    /// slower than usual.
     pub fn slowdown(&self) -> Option<[Duration; 2]> {
         self.state.lock().latencies.iter().find_map(LatencyAverages::slowdown)
     }
@@ -134,8 +137,8 @@ pub struct PendingResponse {
 }
 
 impl PendingResponse {
-    /// Records that a response has started. Its latency is recorded only if the model produced it (`is_model_output`),
-    /// because other responses are not representative.
+    /// Records that the target has started to respond. The latency is added to the averages only if `is_model_output`
+    /// is `true`, because other responses, such as errors, are not representative.
     pub fn record_response(self, is_model_output: bool, now: Instant) {
         let mut state = self.responsiveness.state.lock();
         state.update(self.responsiveness.stall_threshold_min, now);

@@ -12,25 +12,26 @@ use std::time::Duration;
 /// The thresholds that must both be exceeded before a target counts as unresponsive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StallThresholds {
-    /// The maximum time without a response.
+    /// The threshold for how long requests have been waiting without any response from the target.
     pub(super) silence: Duration,
-    /// The maximum total wait of all requests during that time.
+    /// The threshold for the sum of all requests' waiting times since the target's last response.
     pub(super) total_wait: Duration,
 }
 
-/// The waiting time that has accumulated since the last response.
+/// Detects an unresponsive target by accumulating how long requests have waited since the target's last response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StallDetector {
     /// The time during which at least one request was waiting.
     pub(super) duration: Duration,
-    /// The fractions of the two `StallThresholds` that have been used.
+    /// The time without a response so far, as a fraction of the `StallThresholds::silence` threshold. A value above 1
+    /// means that the threshold is exceeded.
     silence_fraction: f64,
     total_wait_fraction: f64,
 }
 
 impl StallDetector {
-    /// Records that `span` passed without a response. `waiting` has the number of waiting requests and the thresholds
-    /// for each response type.
+    /// Records that the time `span` has passed without a response from the target. `waiting` gives the number of
+    /// waiting requests and the stall thresholds, first for non-streamed and then for streamed requests.
     pub(super) fn advance(&mut self, span: Duration, waiting: [(u32, StallThresholds); 2]) {
         let part = |threshold: Duration| span.as_secs_f64() / threshold.as_secs_f64();
         let waiting = waiting.iter().filter(|(calls, _)| *calls > 0);

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The number of nodes that can share one pass without exhausting it unnoticed.
+/// The assumed number of nodes that spend from one marketplace pass (an access token with a spending limit). A node
+/// cannot see what the others spend, so it renews the pass after using `1 / NODES_PER_PASS` of the remaining budget.
 const NODES_PER_PASS: u64 = 6;
 
 /// The maximum number of latency samples that are kept between two reports.
@@ -56,7 +57,8 @@ impl SupplierCalls {
     }
 }
 
-/// A pass that was issued to this gateway.
+/// A pass that the marketplace issued to this gateway: a signed access token with a spending limit, which a supplier
+/// accepts in place of an API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldPass {
     pub(crate) id: String,
@@ -87,8 +89,8 @@ impl Supplier {
         self.pass.read().clone()
     }
 
-    /// Returns whether the pass should be renewed early. Other nodes spend from the same pass, so this node uses only a
-    /// share of it.
+    /// Returns whether this node has spent its share of the current pass's budget, and should fetch a new pass. Other
+    /// nodes spend from the same pass, so a node renews long before the whole budget is used.
     pub(crate) fn needs_renewal(&self) -> bool {
         self.spent.load(Ordering::Relaxed) > self.pass().remaining_nano_usd / NODES_PER_PASS
     }

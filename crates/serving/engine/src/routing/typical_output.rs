@@ -3,7 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The initial estimate in tokens, which is also the lowest limit to which a response is ever capped.
+/// The initial estimate of a response's length, in output tokens. When the gateway caps a response's length, it also
+/// never caps it below this value.
 pub const INITIAL_OUTPUT_TOKENS: u64 = 1_024;
 
 /// The smoothing factor. Each response has a weight of `1 / SMOOTHING_FACTOR` in the moving average.

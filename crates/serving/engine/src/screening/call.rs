@@ -10,14 +10,16 @@ use std::sync::Arc;
 pub struct CallFindings {
     request: Findings,
     pub response: Findings,
-    /// The matches that external guardrails found in a stream. They have already been counted.
+    /// The matches that external guardrails found in a streamed response. They are kept apart from `response` because
+    /// they have already been added to the match counters.
     pub external: Findings,
     counts: Arc<ResponseCounts>,
     team: Option<[u8; 16]>,
 }
 
 impl CallFindings {
-    /// Creates the collection. The matches in `request` were already counted when the request arrived.
+    /// Starts collecting guardrail matches for one upstream attempt. `request` contains the matches in the request,
+    /// which were already added to `counts` when the request arrived.
     pub fn new(request: Findings, counts: Arc<Counts>, team: Option<[u8; 16]>) -> Self {
         let counts = Arc::new(ResponseCounts::new(counts, &request));
         Self { request, response: Findings::default(), external: Findings::default(), counts, team }
@@ -33,7 +35,8 @@ impl CallFindings {
         self.counts.record_block(&by.rule, self.team);
     }
 
-    /// Counts the matches in the response, and returns all matches as text for the usage record.
+    /// Adds the response's guardrail matches to the counters. Returns the matches in both the request and the response
+    /// as text for the usage record, or `None` if there are none.
     pub fn settle(&self) -> Option<Arc<str>> {
         self.counts.record(&self.response);
         let mut all = self.request.clone();

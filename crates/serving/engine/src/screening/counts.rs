@@ -35,7 +35,8 @@ pub struct Counts {
 /// The counts that have not been written to the database yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Batch {
-    /// The numbers of requests and matches by hour, rule and mode.
+    /// The counts by hour since the Unix epoch, rule name and mode. Each value is the number of requests with a match,
+    /// followed by the total number of matches.
     counts: BTreeMap<(u64, Arc<str>, &'static str), [u64; 2]>,
     /// The number of blocked requests by rule and team.
     blocks: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
@@ -75,8 +76,8 @@ impl Counts {
         }
     }
 
-    /// Adds matches to the counters. `is_first` returns whether a rule and mode are matching for the first time in this
-    /// request.
+    /// Adds `findings` to the match counters. `is_first` must return `true` only the first time that a rule and mode
+    /// match in the current request, so that each request is counted once per rule.
     fn add(&self, findings: &Findings, mut is_first: impl FnMut(&Arc<str>, Mode) -> bool) {
         let hour = base::clock::wall_us() / HOUR_US;
         let mut waiting = self.pending.lock();
@@ -95,7 +96,8 @@ impl Counts {
     }
 }
 
-/// Counts the matches in a response chunk by chunk. Repeated matches of a rule still count as one request.
+/// Counts the guardrail matches in one response, which can arrive chunk by chunk. It remembers which rules have already
+/// matched, so that each rule's request count increases at most once.
 #[derive(Debug)]
 pub struct ResponseCounts {
     counts: Arc<Counts>,
@@ -193,8 +195,9 @@ impl CountShipper {
     }
 }
 
-/// Adds amounts to the rows of a table. The rows must have distinct keys. All nodes write rows in the same order, which
-/// prevents deadlocks.
+/// Upserts rows into `table`, adding the `amounts` columns to those of any existing row with the same `keys`. Each item
+/// of `rows` binds one row's values. The rows must have distinct keys, and all nodes must write them in the same order
+/// to prevent deadlocks.
 async fn add(
     change: &mut DbTransaction,
     table: &'static str,

@@ -11,8 +11,9 @@ use std::sync::Arc;
 /// A callback that completes an attempt. It receives the matches that external guardrails found in the response.
 type CompletionCallback = Box<dyn FnOnce(Findings) + Send>;
 
-/// The deferred completion of an attempt, shared by the response relay and the external guardrails after it. Clones
-/// share the same callback.
+/// A slot for the callback that completes an upstream attempt. The response relay registers the callback, and the
+/// external guardrail stage calls it after checking the last chunk, so that the usage record includes all matches.
+/// Clones share the same slot.
 #[derive(Clone, Default)]
 pub struct DeferredCompletion(Arc<Mutex<Option<CompletionCallback>>>);
 
@@ -29,7 +30,7 @@ impl DeferredCompletion {
         *self.0.lock() = Some(Box::new(end));
     }
 
-    /// Completes the attempt if a callback is registered.
+    /// Calls the registered completion callback, if there is one, and moves the guardrail matches in `found` to it.
     pub(super) fn complete(&self, found: &mut Findings) {
         let end = self.0.lock().take();
         if let Some(end) = end {

@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 const ENCRYPTED_PREFIX: &str = "sealed:1:";
 
 impl Firewall {
-    /// Encrypts a text of the response `id` if any current rule redacts or blocks. Otherwise returns the text
-    /// unchanged.
+    /// Encrypts `text`, which belongs to the stored response `id`, if any active guardrail rule redacts or blocks
+    /// content. Otherwise returns the text unchanged.
     pub(crate) fn encrypt(&self, id: &str, text: &str) -> String {
         let active = self.active_rules();
         let replaces = active

@@ -31,8 +31,9 @@ impl fmt::Debug for ExternalFilters {
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     by_text: HashMap<String, Vec<(u16, Verdict)>>,
-    /// The rules that did not check everything because there was too much new text. A rule that rejects such requests
-    /// is paired with its character limit.
+    /// The rules that could check only part of the text, because there was more new text than their limit allows. Each
+    /// rule name is paired with its character limit if the rule rejects such requests, or with `None` if it lets them
+    /// pass.
     unchecked: Vec<(Arc<str>, Option<u64>)>,
 }
 
@@ -41,7 +42,8 @@ pub(crate) struct FilterInput {
     text: String,
     /// The name of the JSON field that contains the text.
     field: String,
-    /// Whether the text is a tool name. No provider accepts a placeholder as a tool name.
+    /// Whether the text is a tool name. Tool names are exempt from name detection, because providers would reject a
+    /// redaction placeholder as a tool name.
     is_tool: bool,
 }
 
@@ -53,9 +55,11 @@ impl FilterInput {
 
 /// The combined effect of the external verdicts on a text.
 pub(super) enum Outcome {
-    /// The given rule blocks the text.
+    /// The text is blocked. The value is the index of the rule that blocks it.
     Blocked(u16),
-    /// The text passes with the given matches. `changed` is the replacement text, if a guardrail supplied one.
+    /// The text is not blocked outright. `found` lists the matches to redact or enforce, and `kinds` pairs each match's
+    /// start offset with the type of entity that was found. `changed` is the replacement text, if a guardrail supplied
+    /// one.
     Text { found: Vec<RuleMatch>, kinds: Vec<(usize, Arc<str>)>, changed: Option<Arc<str>> },
 }
 
@@ -169,7 +173,8 @@ impl Tools {
 }
 
 impl Verdicts {
-    /// Records a finding such as `names_not_read` for each rule that did not check all of the text.
+    /// Adds a finding named `RULE_not_read` to `findings` for each rule that could not check all of the text, where
+    /// `RULE` is the rule's name.
     ///
     /// # Errors
     ///

@@ -24,7 +24,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use store::usage::RequestId;
 
-/// The segment size from which a segment ends at the next sentence boundary. At twice this size, it ends regardless.
+/// The amount of streamed text, in bytes, to buffer before calling external guardrails. Once this much is buffered, the
+/// text is sent at the next sentence boundary, or unconditionally at twice this size.
 pub(crate) const SEGMENT_BYTES: usize = 400;
 
 /// A response body that passes a stream through external guardrails.
@@ -42,10 +43,11 @@ pub struct ExternalFilterStream {
     /// Converts events to a JSON array for a client that requested that format.
     framing: Option<Framing>,
     id: RequestId,
-    /// The buffered events. `texts` contains their text by lane.
+    /// The raw SSE events that are held back until the external guardrails have checked their text.
     events: String,
     texts: BTreeMap<TextId, String>,
-    /// The complete texts in the buffered events: tool arguments, and repetitions of text that was streamed earlier.
+    /// The texts that the buffered events contain in full rather than as incremental chunks. These are tool arguments,
+    /// and final events that repeat text that was streamed earlier.
     complete_texts: BTreeSet<String>,
     pending_check: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
 }
@@ -176,7 +178,8 @@ impl ExternalFilterStream {
         out.into()
     }
 
-    /// Ends the stream because a rule blocked it or a guardrail was unavailable. Returns the final events.
+    /// Stops the stream early, and returns the final events to send to the client. `cause` is `Ok` if a guardrail rule
+    /// blocked the response, and `Err` if an external guardrail was unavailable.
     fn end(&mut self, cause: Result<BlockReason, Error>) -> Bytes {
         self.inner = None;
         match cause {
@@ -211,8 +214,8 @@ impl TextVisitor for EventTextCollector<'_> {
     }
 }
 
-/// A visitor that replaces the first chunk of each changed text with the whole new text, and empties the remaining
-/// chunks.
+/// A visitor that rewrites buffered stream events after a guardrail has changed their text. The text can span several
+/// chunks, so the first chunk gets the entire new text and the remaining chunks are emptied.
 struct TextReplacer<'a> {
     rules: &'a ResponseRules,
     verdicts: &'a Verdicts,

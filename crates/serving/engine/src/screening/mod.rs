@@ -37,8 +37,8 @@ use std::sync::Arc;
 pub struct RulesDocument {
     /// The version, which increases by one with each change.
     pub number: u64,
-    /// The secret used for placeholders and stored conversations. It is created with the first document and never
-    /// changes.
+    /// The secret from which redaction placeholders and the encryption key for stored conversations are derived. It is
+    /// generated with the first version of the rules and never changes.
     pub secret: [u8; 32],
     /// The current rules.
     pub rules: RuleSet,
@@ -68,7 +68,8 @@ pub struct ActiveRules {
     pub document: Option<RulesDocument>,
     /// The compiled rules, or `None` if no rule is active.
     scanner: Option<Arc<Scanner>>,
-    /// Whether the cluster has newer rules that this node has not received yet, and some of them block or redact.
+    /// Whether this node's rules are out of date: the cluster has newer rules that block or redact content, and this
+    /// node has not received them yet.
     pub(crate) is_stale: bool,
 }
 

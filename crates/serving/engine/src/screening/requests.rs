@@ -27,7 +27,8 @@ const UNREADABLE: &str = "unreadable";
 const REDACTED_MAX: usize = 100_000;
 const TOO_MANY_MATCHES: &str = "too many matches";
 
-/// The rule name that counts signed reasoning blocks that were dropped because a rule would have modified them.
+/// The pseudo-rule name that is reported when a request's signed reasoning blocks are dropped. They are dropped if a
+/// rule would redact them, because that would invalidate their signatures.
 const REASONING_DROPPED: &str = "thoughts_left_out";
 
 /// The result of screening a request.
@@ -35,7 +36,8 @@ const REASONING_DROPPED: &str = "thoughts_left_out";
 pub(crate) struct ScreeningResult {
     /// The request body with placeholders, if anything was replaced.
     pub(crate) body: Option<String>,
-    /// The rules for the response, or `None` if no rule checks it and no value has to be restored.
+    /// The guardrail rules to apply to the response. It is `None` if no rule checks responses and there are no redacted
+    /// values to restore in the response.
     pub(crate) response_rules: Option<ResponseRules>,
 }
 
@@ -116,7 +118,8 @@ pub struct RequestScreen {
     request_modes: Modes,
     response_modes: Modes,
     key: [u8; 16],
-    /// The team whose keys share the same placeholders. A key without a team has its own placeholders.
+    /// The ID of the API key's team, if any. All keys of a team get the same placeholder for a given redacted value,
+    /// while a key without a team gets its own.
     team: Option<[u8; 16]>,
     is_coding_agent: bool,
     examples: Arc<Examples>,
@@ -124,7 +127,8 @@ pub struct RequestScreen {
     is_unreadable: bool,
 }
 
-/// Two screens are equal if they treat the same request in the same way.
+/// Two `RequestScreen`s are equal if they would screen any request identically, because they have the same rules
+/// version, modes and caller.
 impl PartialEq for RequestScreen {
     fn eq(&self, other: &Self) -> bool {
         let version = |screen: &Self| screen.rules.document.as_ref().map(|document| document.number);
@@ -252,9 +256,11 @@ struct RequestVisitor<'a> {
     placeholders: Placeholders,
     /// The match counts, indexed by rule.
     match_counts: Vec<u32>,
-    /// A masked example per rule, from the last text that matched. The newest content of a conversation comes last.
+    /// One example match per rule index, with the matched value masked. A later match replaces an earlier one, because
+    /// the newest content of a conversation comes last.
     examples: BTreeMap<u16, String>,
-    /// Whether to record the numbers in the request, because a rule might redact them in the response.
+    /// Whether to record the long numbers in the request, so that they are not redacted if the response repeats them.
+    /// It is set only if a rule redacts responses.
     records_numbers: bool,
     blocked: Option<u16>,
     /// The number of matches of rules that redact or block.
@@ -262,7 +268,8 @@ struct RequestVisitor<'a> {
     unreadable: usize,
     changed_reasoning: bool,
     may_have_typed_placeholder: bool,
-    /// Whether to escape text typed by the client that equals one of this request's placeholders.
+    /// Whether to escape client text that happens to equal one of this request's redaction placeholders, so that it is
+    /// not mistaken for a redacted value.
     escapes: bool,
 }
 
@@ -372,7 +379,9 @@ impl TextVisitor for RequestVisitor<'_> {
     }
 }
 
-/// Screens a request, including with external guardrails. Large bodies are scanned on a blocking thread.
+/// Applies the built-in and external guardrails to a request body, and adds their matches to `findings`. Returns the
+/// redacted body if anything was replaced, and the rules for screening the response if any are needed. Large bodies are
+/// scanned on a blocking thread.
 ///
 /// # Errors
 ///

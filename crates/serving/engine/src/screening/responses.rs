@@ -23,7 +23,8 @@ pub struct ResponseRules {
     /// The values that were redacted from the request, with their placeholders.
     pub(crate) placeholders: Placeholders,
     pub(crate) trusted_tools: BTreeSet<String>,
-    /// Whether the client is a coding agent, in which case all of its tools are trusted.
+    /// Whether the client is a coding agent. If so, all of its tools are treated as if they were listed in
+    /// `trusted_tools`.
     pub(crate) is_coding_agent: bool,
     /// The external guardrails that check the response.
     pub external: Option<ExternalFilters>,
@@ -47,7 +48,8 @@ impl ResponseRules {
         self.modes.iter().any(|mode| mode.is_enforcing())
     }
 
-    /// Returns the destination of a response text: a signed reasoning block, a tool or the client.
+    /// Classifies a text in the response by where it goes: into a signed reasoning block, into a call to the tool
+    /// `tool`, or to the client.
     pub(super) fn destination(&self, is_reasoning: bool, tool: Option<&str>) -> TextDestination {
         match tool {
             _ if is_reasoning => TextDestination::Signed,
@@ -96,7 +98,8 @@ impl ResponseRules {
         }
     }
 
-    /// Applies the verdicts of external guardrails to a text. Returns the redacted text, or the rule that blocks it.
+    /// Applies the verdicts of external guardrails to `text`, and adds their matches to `findings`. Returns the text
+    /// with any redactions, or the index of the rule that blocks it as the error.
     pub(super) fn apply_verdicts<'a>(
         &self,
         text: &'a str,

@@ -24,21 +24,25 @@ pub struct StreamScreener {
     /// Whether the stream is a JSON array instead of server-sent events.
     is_array: bool,
     lanes: BTreeMap<TextId, OpenText>,
-    /// The names of the tools being called, by choice and part.
+    /// The name of the tool in each streamed tool call, keyed by the choice index and the index of the part within that
+    /// choice.
     tools: BTreeMap<(u64, u64), String>,
-    /// The number of events that were inserted, by which later sequence numbers must be shifted.
+    /// The number of extra events that the gateway has inserted into the stream. It is added to the sequence numbers of
+    /// later events, so that they stay consecutive.
     inserted_events: u64,
-    /// The open content block, in API formats that have blocks.
+    /// The index of the content block that has started but not ended yet, in API formats that stream content blocks.
     open_block: Option<u64>,
     /// The last event that was forwarded.
     last_event: String,
-    /// The initial response object, in API formats that have one.
+    /// The JSON of the response object that opened the stream, in API formats that send one. It is needed to build the
+    /// final event if a rule blocks the stream.
     initial_response: Option<String>,
     pub findings: Findings,
-    /// Whether any text chunks have been seen. Complete texts at the end of the stream repeat these chunks, which were
-    /// already counted.
+    /// Whether the stream has contained any incremental text chunks. If so, the full texts in its final events only
+    /// repeat those chunks, so their matches must not be counted again.
     has_chunks: bool,
-    /// The output that preceded the blocked event in the same batch of events.
+    /// The screened output that was ready to send when a later event in the same batch was blocked. `finish_blocked`
+    /// sends it before the closing events.
     output_before_block: String,
 }
 
@@ -46,7 +50,8 @@ pub struct StreamScreener {
 #[derive(Debug)]
 struct OpenText {
     text: Text,
-    /// The event that carried the text's last chunk.
+    /// The JSON of the event that carried this text's most recent chunk. It is the template for the event that later
+    /// flushes any withheld text.
     event: String,
 }
 
@@ -121,7 +126,8 @@ impl StreamScreener {
         Ok(())
     }
 
-    /// Flushes the remainder of all texts, for a stream that ends without a final event.
+    /// Returns events with all text that was still being withheld because it could have been the start of a match. Call
+    /// this when a stream ends without a final event.
     ///
     /// # Errors
     ///
@@ -141,15 +147,16 @@ impl StreamScreener {
         self.rules.external.is_some().then(|| self.rules.clone())
     }
 
-    /// Screens the assembled response of a stream, so that it matches what the client received.
+    /// Applies the built-in guardrail rules to the full response that was assembled from a stream, so that it has the
+    /// same redactions as the stream that the client received.
     ///
     /// Returns `None` if a rule would block it, and `Some(None)` if it is unchanged.
     pub fn screen_assembled(&self, response: &str) -> Option<Option<String>> {
         self.rules.screen_with_verdicts(response, &Verdicts::default(), &mut Findings::default()).ok()
     }
 
-    /// Returns the final output of a stream that a rule blocked: the content before the match, followed by an ending in
-    /// the client's API format.
+    /// Returns the last bytes to send on a stream that the rule in `by` has blocked: the content before the match,
+    /// followed by closing events in the client's API format. `written` is the number of output tokens so far.
     pub fn finish_blocked(&mut self, by: &BlockReason, written: u64) -> String {
         let mut choices: Vec<u64> = self.lanes.keys().map(|lane| lane.choice).chain([0]).collect();
         choices.sort_unstable();
@@ -259,8 +266,8 @@ impl StreamScreener {
         Ok(changed)
     }
 
-    /// Flushes the texts that will receive no more chunks, except the lanes in `except`, which the current event
-    /// continues.
+    /// Flushes the withheld remainder of each streamed text that has ended according to `ends`, and appends the
+    /// resulting events to `added`. The texts in `except` stay open, because the current event continues them.
     fn flush_texts(&mut self, except: &[TextId], ends: EndedTexts, added: &mut Vec<String>) -> Result<(), BlockReason> {
         let is_over = |lane: &TextId| {
             !except.contains(lane)

@@ -14,8 +14,9 @@ pub fn current() -> Option<String> {
     CURRENT.get().map(hex::encode)
 }
 
-/// A future whose log lines carry a trace ID. A `tracing` span would do the same, but would cost each request more than
-/// all of its OTLP spans.
+/// A future wrapper that sets a thread-local trace ID while the inner future is polled, so that its log lines include
+/// the ID. It replaces a `tracing` span, which would add more overhead per request than all of the request's OTLP
+/// spans.
 pub struct TracedFuture<F> {
     trace: [u8; 16],
     inner: F,

@@ -13,13 +13,14 @@ use tokio::sync::oneshot;
 
 /// The maximum number of spans in one batch.
 const BATCH_SPANS_MAX: usize = 512;
-/// The maximum size of the content in one batch in bytes, not counting its last span.
+/// The amount of captured prompt and response text, in bytes, at which a batch of spans is closed. The span that
+/// crosses this threshold is still included, so a batch can be larger.
 const CONTENT_MAX: usize = 2 << 20;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum number of attempts per batch, and the maximum total backoff for a busy collector. The backoff is bounded
-/// because new spans accumulate in the meantime.
+/// The maximum number of attempts to export one batch of spans. Retries also stop once the total backoff would exceed
+/// `WAIT_MAX`, because new spans accumulate in the meantime.
 const ATTEMPTS_MAX: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -94,7 +95,8 @@ impl Collector {
         })
     }
 
-    /// Sends a batch once. Only the statuses that OTLP lists as retryable are retried.
+    /// Makes one attempt to send a batch of spans to the collector. The returned error allows a retry only after a
+    /// network failure or an HTTP status that OTLP defines as retryable.
     ///
     /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>.
     async fn send_once(&self, batch: Bytes) -> Result<(), ExportError> {
@@ -221,7 +223,8 @@ fn put_string_attribute(text: &mut Vec<u8>, name: &str, word: &str) {
     text.extend_from_slice(b"}}");
 }
 
-/// Writes the start of an attribute, up to the type of its value.
+/// Writes the JSON of an attribute's key and opens its value object: `{"key":"NAME","value":{"`. The caller continues
+/// with the value's type, e.g. `stringValue`.
 fn put_name(text: &mut Vec<u8>, name: &str) {
     text.extend_from_slice(if text.ends_with(b"[") { br#"{"key":""# } else { br#",{"key":""# });
     text.extend_from_slice(name.as_bytes());

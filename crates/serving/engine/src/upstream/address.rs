@@ -16,7 +16,8 @@ pub(super) fn join_url(base: &Url, path: &str) -> Url {
     url
 }
 
-/// Returns the path and query of [`join_url`]. A path that needs no escaping skips the URL parser.
+/// Returns the path and query to put in the HTTP request for `path` under `base`. The result is the same as with
+/// [`join_url`], but the URL parser is skipped if the path needs no escaping.
 pub(super) fn request_target(base: &Url, path: &str) -> Result<Uri, InvalidUri> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/:-_~.?=&%".contains(&byte);
     if base.query().is_some() || !path.starts_with('/') || !path.bytes().all(is_plain) || path.contains("/.") {

@@ -14,14 +14,14 @@ use reqwest::Url;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The timeout for one attempt, and the maximum number of attempts.
+/// The timeout for one attempt at a bucket request. A request is attempted up to `ATTEMPTS_MAX` times.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The maximum size of an object that is read.
 const BYTES_MAX: usize = 16 << 20;
 
-/// A folder in a bucket.
+/// A client that reads, writes and deletes objects under one key prefix of an S3-compatible bucket.
 #[derive(Debug)]
 pub struct Bucket {
     client: Client,

@@ -26,10 +26,12 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const CREDENTIAL_ERROR_PREFIXES: [&str; 5] =
     ["ExpiredToken", "InvalidSignature", "UnrecognizedClient", "IncompleteSignature", "InvalidClientTokenId"];
 
-/// The maximum size of Bedrock's response to an unknown path. No model response is this short.
+/// The size in bytes up to which a 200 response from Bedrock is inspected for an `UnknownOperationException`. Bedrock
+/// returns that error with status 200 for an unknown path. Real model responses are always longer.
 const SHORT_BODY_BYTES_MAX: usize = 128;
-/// The timeout for reading such a short body. It starts at the response head, which the body arrives with, so network
-/// latency cannot affect it.
+/// The timeout for reading a very short Bedrock response body, to check whether it is an error. The timer starts when
+/// the response headers arrive, and such a body arrives together with them, so network latency does not count against
+/// it.
 const SHORT_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A response extension that marks a response from a cloud provider, whose errors can use the cloud's own envelope.
@@ -70,7 +72,8 @@ impl Client {
         }
     }
 
-    /// Returns this machine's identity at a cloud provider, and starts renewing its token in the background.
+    /// Returns this machine's cloud identity for the auth method `auth`, and starts renewing its token in the
+    /// background. `within` is the token scope for Azure, or the region for AWS.
     pub(crate) fn machine_identity(
         &self,
         auth: gateway_config::Auth,
@@ -82,7 +85,8 @@ impl Client {
         identity
     }
 
-    /// Returns this machine's AWS identity for signing S3 requests, with credentials that are renewed from now on.
+    /// Returns this machine's AWS identity for signing S3 requests, and starts renewing its credentials in the
+    /// background.
     pub(super) fn identity_for_s3(
         &self,
         region: &str,
@@ -102,8 +106,8 @@ impl Client {
         self.cloud_credential(target).await.map(drop)
     }
 
-    /// Returns the credential for a target. An API key, including one set by command, takes precedence over the
-    /// machine's identity.
+    /// Returns the credential with which to call a cloud target: its API key if it has one, whether configured or set
+    /// by command, and otherwise an access token from the machine's cloud identity.
     pub(super) async fn cloud_credential(&self, target: &Target) -> Result<CloudCredential, Error> {
         if let TargetLocation::Http { credentials, .. } = &target.address
             && let Some(key) = credentials.active().credential
@@ -195,8 +199,8 @@ impl CloudRequest<'_> {
         Ok((base, path, headers))
     }
 
-    /// Returns the headers of the API format, without those that the cloud provider expects in the body or does not
-    /// support.
+    /// Returns the request headers to send to the cloud provider. Adds the headers that the API format requires, and
+    /// removes those that the cloud does not support or expects in the body instead.
     fn dialect_headers(&self) -> HeaderMap {
         let mut headers = self.headers.clone();
         let is_invoked = self.path.starts_with(INVOKE_PATH);
@@ -220,8 +224,8 @@ impl CloudRequest<'_> {
     }
 }
 
-/// Marks a response as coming from a cloud provider. Also converts a Bedrock response to the status and format that the
-/// model vendor would use.
+/// Adds a `CloudResponseMarker` to a cloud provider's response. For Bedrock, also converts the status code and stream
+/// encoding to those that the model vendor's own API would return.
 pub(super) async fn normalize_response(cloud: &CloudSettings, mut response: UpstreamResponse) -> UpstreamResponse {
     response.extensions_mut().insert(CloudResponseMarker);
     if !matches!(cloud.api, Cloud::Bedrock | Cloud::BedrockMantle) {

@@ -15,8 +15,9 @@ use std::time::Duration;
 
 /// The maximum number of bytes read from an error body. Errors that contain retry information are never longer.
 const BYTES_MAX: usize = 64 << 10;
-/// The timeout for reading an error body. It starts at the response head, which the body arrives with, so network
-/// latency cannot affect it. A later body is still relayed.
+/// The timeout for reading an upstream error body to look for retry information. The body normally arrives together
+/// with the response headers, so network latency does not count against it. A body that arrives after the timeout is
+/// still relayed to the client.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");

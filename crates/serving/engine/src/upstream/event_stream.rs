@@ -16,7 +16,8 @@ use std::io;
 
 pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 
-/// The number of bytes before the headers, and the number after the payload.
+/// The size in bytes of the prelude that starts each event stream message: the total length, the length of the headers
+/// and a CRC32.
 const PRELUDE_BYTES: usize = 12;
 const CHECKSUM_BYTES: usize = 4;
 /// The longest message that the specification allows.

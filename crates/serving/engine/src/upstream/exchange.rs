@@ -15,8 +15,8 @@ use tokio::time::Instant;
 /// The error codes for a process or system that has run out of file descriptors (errno(3): EMFILE, ENFILE).
 const FD_EXHAUSTED_ERRNOS: [i32; 2] = [24, 23];
 
-/// The outcome of getting a connection for a request. A failure is reported when the request is sent, like any other
-/// upstream failure.
+/// The result of checking out an upstream connection from the pool. If that failed, the error is kept and reported only
+/// when the request is sent, like any other upstream failure.
 #[derive(Debug)]
 pub struct Checkout(Result<Connection, CallFailure>);
 
@@ -64,14 +64,14 @@ pub(super) struct Exchange<'a> {
 }
 
 impl Client {
-    /// Returns a connection without waiting. Reuses `kept` if it is still usable, and otherwise takes a free
-    /// connection.
+    /// Returns a connection to `destination` without waiting, or `None` if none is available. Reuses `kept`, a
+    /// connection from an earlier checkout, if it is still usable, and otherwise takes a free connection from the pool.
     pub fn try_checkout(&self, destination: Destination<'_>, kept: Option<Checkout>) -> Option<Checkout> {
         self.reuse_or_checkout(destination.base()?, trust(destination.target), kept)
     }
 
-    /// Waits for a connection, for about `upstream.connect_timeout_ms` at most. Returns `None` if the destination needs
-    /// none.
+    /// Checks out a connection to `destination`, waiting up to about `upstream.connect_timeout_ms` for one. Returns
+    /// `None` if the destination is not reached over HTTP and so needs no connection.
     pub async fn checkout(&self, destination: Destination<'_>) -> Option<Checkout> {
         Some(Checkout(self.pool.checkout(destination.base()?, trust(destination.target)).await))
     }
@@ -96,7 +96,8 @@ impl Client {
         kept.or_else(|| self.pool.try_checkout(base, trust).map(Ok).map(Checkout))
     }
 
-    /// Sends a request if it passes its gate, and waits for the response head.
+    /// Sends a request upstream and waits for the response headers. The request is sent only if `gate` confirms that
+    /// its admission is still valid and the target can be called.
     pub(super) async fn execute(
         &self,
         exchange: Exchange<'_>,
@@ -166,7 +167,8 @@ fn is_cloudflare_error(status: u16) -> bool {
     matches!(status, 520..=527 | 530)
 }
 
-/// Records a failure in the gate and in the target's health, and returns the error for the client.
+/// Records a failed upstream request in the target's failure statistics and in the request's `SendGate`, and returns
+/// the error for the client. Failures that are not the target's fault do not count against it.
 fn record_failure(target: &Target, gate: &SendGate, failure: &CallFailure) -> Error {
     let os_error = |cause: &(dyn std::error::Error + 'static)| cause.downcast_ref::<std::io::Error>()?.raw_os_error();
     let error = match failure.kind {

@@ -8,18 +8,21 @@ use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// The maximum number of withheld header names that are remembered.
+/// The maximum number of header names that are remembered as already logged. The gateway logs the name of each client
+/// header that it does not forward once.
 const NAMES_MAX: usize = 200;
 
 /// The headers that propagate a trace context. Source: <https://www.w3.org/TR/trace-context/>, 4.2.
 const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
-/// The names of withheld client headers that have already been logged.
+/// The names of client headers that were not forwarded upstream and have already been logged, so that each name is
+/// logged only once.
 #[derive(Debug, Default)]
 pub struct WithheldHeaders(Mutex<HashSet<HeaderName>>);
 
 impl WithheldHeaders {
-    /// Logs each withheld header name once, with the setting that would forward it.
+    /// Logs the names of client headers that were not forwarded upstream, with the setting that would forward them.
+    /// Each name is logged only once.
     fn log_once(&self, names: &[&HeaderName]) {
         let mut known = self.0.lock();
         let free_slots = NAMES_MAX.saturating_sub(known.len());

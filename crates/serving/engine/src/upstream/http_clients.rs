@@ -6,7 +6,8 @@ use crate::cloud::TokenClient;
 use rustls::ClientConfig;
 use std::time::Duration;
 
-/// An HTTP/1.1 client that follows the proxy rules. A WebSocket cannot be opened over HTTP/2.
+/// The HTTP client for requests that bypass the upstream connection pool: opening WebSockets and fetching cloud tokens.
+/// It follows the proxy rules, and uses HTTP/1.1 because a WebSocket cannot be opened over HTTP/2.
 #[derive(Clone, Debug)]
 pub(super) struct HttpClients(reqwest::Client);
 

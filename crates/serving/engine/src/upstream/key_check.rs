@@ -10,8 +10,8 @@ use http::Method;
 use reqwest::Url;
 use std::time::Duration;
 
-/// The maximum time that the provider may take for each of the two requests, once a connection is open. That is five
-/// times the longest supported round trip.
+/// The timeout for each request that lists a provider's models to test an API key, excluding the time to connect. It is
+/// five times the longest supported network round trip.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of testing a provider API key.

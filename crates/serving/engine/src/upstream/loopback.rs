@@ -30,7 +30,8 @@ struct LoopbackRequest<'a> {
     stream_options: Option<Value>,
 }
 
-/// Returns the response to a chat request.
+/// Generates the built-in loopback model's response to a chat request, which echoes the last message. The response is
+/// streamed if the request asks for that.
 pub(super) fn respond(body: &[u8]) -> UpstreamResponse {
     let request: LoopbackRequest<'_> = match serde_json::from_slice(body) {
         Ok(request) => request,

@@ -146,7 +146,8 @@ impl Client {
         })
     }
 
-    /// Sends a request. Returns the response with the request's secrets masked, along with those secrets.
+    /// Sends a POST request to a target for a model test. Returns the response, with the request's secrets masked in
+    /// it, and those secrets, so that the caller can also remove them from decoded error messages.
     async fn post(
         &self,
         target: &Target,

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::task::JoinHandle;
 
-/// The files of a multipart form, which are its last parts.
+/// A source for the uploaded files of a multipart form. The files come last in the upstream request body, and are read
+/// block by block while it is sent.
 pub trait Files: std::fmt::Debug + Send + Sync {
     /// Returns the total length of the files in bytes.
     fn bytes(&self) -> u64;
@@ -41,7 +42,7 @@ impl From<SegmentedBytes> for Payload {
     }
 }
 
-/// A payload while it is being sent.
+/// An HTTP body that streams a [`Payload`]: first its in-memory bytes, then its uploaded files.
 pub(super) struct PayloadBody {
     segments: <SegmentedBytes as IntoIterator>::IntoIter,
     upload: Option<Arc<dyn Files>>,

@@ -32,11 +32,12 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The interval of the check for expired idle connections. This is local housekeeping, so network latency cannot affect
-/// it.
+/// The interval between checks for expired idle connections. The check involves no network traffic, so the interval
+/// need not allow for latency.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The source of an address, which decides how it may be reached.
+/// Whether an upstream address came from the operator or from a marketplace supplier. Supplier addresses are untrusted,
+/// so connections to them are restricted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trust {
     /// The address was configured by an operator.
@@ -46,7 +47,7 @@ pub(super) enum Trust {
     Supplier,
 }
 
-/// The origins of each [`Trust`], by scheme and authority.
+/// The per-origin connection pools, keyed by URL scheme and authority. There is one map for each [`Trust`] variant.
 type Origins = [RwLock<HashMap<Box<str>, Arc<Origin>>>; 2];
 
 /// Connections to all upstreams.
@@ -96,8 +97,8 @@ impl ConnectionPool {
         origins.get(origin_of(url)).is_some_and(|origin| origin.is_warm())
     }
 
-    /// Opens a connection to the origin of `url` for whichever request needs it first. A failure is left for that
-    /// request to report.
+    /// Opens a connection to the origin of `url` in advance and leaves it in the pool. Errors are ignored here, because
+    /// the request that needs the connection will report them.
     pub(super) async fn warm_up(&self, url: &Url, trust: Trust) {
         if let Ok(origin) = self.origin(url, trust) {
             origin.warm_up().await;
@@ -170,8 +171,8 @@ impl Connection {
             && self.transport.as_mut().is_some_and(Transport::is_usable)
     }
 
-    /// Sends a request whose URI is a path and query, and waits for the response head. The response body keeps the
-    /// connection.
+    /// Sends a request on this connection and waits for the response headers. The request's URI must consist of only a
+    /// path and query. The connection stays reserved until the response body ends.
     ///
     /// The request is handed to the connection in the first poll, so a check just before that poll is the last one
     /// needed.
@@ -203,7 +204,8 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Returns the time after sending a request in which a close is attributed to the server's idle timeout.
+/// Returns how long after a request is sent a closed connection is still blamed on the server's idle timeout, rather
+/// than treated as a broken connection. `connect_time` is how long the connection took to open.
 ///
 /// Such a close crosses the request on the wire and arrives within one round trip. Opening the connection took at least
 /// one round trip.

@@ -14,7 +14,7 @@ const INVALID_PROXY_MESSAGE: &str = "upstream.proxy must be an http:// or https:
 #[derive(Clone)]
 pub(super) struct ProxyRules {
     matcher: Arc<Matcher>,
-    /// The same rules in the form that reqwest uses.
+    /// The proxy and its `NO_PROXY` exemptions in the form that reqwest uses, or `None` if no proxy is configured.
     proxy: Option<Proxy>,
 }
 
@@ -51,14 +51,14 @@ impl ProxyRules {
         self.matcher.intercept(destination)
     }
 
-    /// Applies the same rules to a reqwest client.
+    /// Configures a reqwest client builder to use these proxy rules instead of the system's proxy settings.
     pub(super) fn apply(&self, builder: ClientBuilder) -> ClientBuilder {
         self.proxy.iter().cloned().fold(builder.no_proxy(), ClientBuilder::proxy)
     }
 }
 
-/// Parses a proxy URL, whose scheme defaults to `http`. The matcher silently ignores a URL that it cannot use, so that
-/// is checked here.
+/// Parses a proxy URL, whose scheme defaults to `http`. Returns `None` if the URL is invalid or `Matcher` cannot use
+/// it, because `Matcher` would otherwise ignore it silently.
 fn parse(text: &str) -> Option<Url> {
     let url = if text.contains("://") { Url::parse(text) } else { Url::parse(&format!("http://{text}")) }.ok()?;
     Matcher::builder().https(url.as_str()).build().intercept(&Uri::from_static("https://example.com/"))?;

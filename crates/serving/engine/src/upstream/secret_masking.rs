@@ -12,7 +12,8 @@ use reqwest::Url;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// Removes a credential and the secrets of `base` from the headers and body of an error. Other responses are unchanged.
+/// Masks the API key `sent`, and any secrets in the base URL `base`, in the headers and body of a 4xx or 5xx response.
+/// Other responses are returned unchanged.
 pub(super) fn mask_credential(response: UpstreamResponse, sent: Option<&Credential>, base: &Url) -> UpstreamResponse {
     mask_key(response, sent.map_or(&[], Credential::key), base)
 }
@@ -71,7 +72,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
     }
 }
 
-/// Drains `pending` except for a trailing prefix of the key, and replaces each complete key with the placeholder.
+/// Takes the bytes that are safe to forward out of `pending`, and returns them with each occurrence of `key` replaced
+/// by a placeholder. Trailing bytes that could be the start of `key` stay in `pending`.
 fn drain_masked(pending: &mut BytesMut, key: &[u8]) -> Bytes {
     let mut passed = BytesMut::new();
     while let Some(at) = memmem::find(pending, key) {

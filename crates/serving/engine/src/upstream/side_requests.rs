@@ -9,8 +9,9 @@ use crate::routing::{CallFailure, FailureKind};
 const RESENDS_MAX: usize = 5;
 
 impl Client {
-    /// Sends a request and waits for the response head. The caller sets the timeout.
-    /// If that timeout passes while a connection is being opened, the connection still serves the next request.
+    /// Sends a request that needs no admission, such as a guardrail call or a health check, and waits for the response
+    /// headers. The caller must apply its own timeout. A connection that is still being opened at that timeout joins
+    /// the pool anyway.
     pub(crate) async fn send_side_request(
         &self,
         mut request: reqwest::Request,

@@ -80,7 +80,8 @@ impl Client {
         Ok(response)
     }
 
-    /// Returns the request URL, the headers including the credential, and the credential's secret.
+    /// Prepares the WebSocket handshake request to a target. Returns its URL, its headers including authentication, and
+    /// the API key or token that must be masked in error responses.
     async fn prepare_handshake(
         &self,
         target: &Target,

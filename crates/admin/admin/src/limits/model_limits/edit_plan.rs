@@ -7,7 +7,8 @@ use gateway_config::{AddedModels, Config};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The limit keys that a change specifies, by pool. They take effect even if the model's settings already have these values.
+/// The configuration keys of the limits that an edit explicitly specifies, by pool name. These limits are written to
+/// the ledger even if the model's settings already have the same values.
 pub(crate) type SpecifiedKeys = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the limit keys in a model's table and in the tables of its targets.
@@ -22,7 +23,8 @@ pub(crate) fn specified_keys(model: &str, table: &Map<String, Value>) -> Specifi
     targets.chain([(model.to_owned(), keys(table))]).collect()
 }
 
-/// The patches that one change makes, by pool.
+/// The limit changes to write to the ledger for one edit of the models that were added through the admin API. It
+/// contains one patch per pool name.
 #[derive(Debug, Default)]
 pub(crate) struct EditPlan(BTreeMap<String, Settings>);
 
@@ -53,7 +55,8 @@ impl EditPlan {
         Self(pools.into_iter().filter_map(pool_patch).collect())
     }
 
-    /// Returns the models before the change, with the current value of each limit that the change replaces. A rollback restores these.
+    /// Returns the added models as they were before the edit, with each limit that the edit changes set to its current
+    /// value in the ledger. A rollback restores these models.
     pub(crate) fn models_before(&self, writer: &LimitWriter, file: &Config, before: &AddedModels) -> AddedModels {
         with_limits(file, before, |pool, declared| {
             let patch = self.0.get(pool)?;
@@ -64,7 +67,8 @@ impl EditPlan {
         })
     }
 
-    /// Returns the models after the change, with the limits that will then be in effect.
+    /// Returns the added models as they are after the edit, with each limit set to the value that will then be in
+    /// effect in the ledger.
     pub(crate) fn models_after(&self, writer: &LimitWriter, file: &Config, after: &AddedModels) -> AddedModels {
         let none = Settings::new();
         with_limits(file, after, |pool, _| Some(apply_patch(&writer.current(pool)?, self.0.get(pool).unwrap_or(&none))))

@@ -18,7 +18,8 @@ use tokio::sync::Mutex;
 
 const FILE: &str = "file-limits.json";
 
-/// The longest time that a start or a reload waits for the cluster. The change is retried in the background after that.
+/// The maximum time that a node's startup or a configuration reload waits for edited limits to be written to the
+/// cluster. After that, the write is retried in the background.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -32,13 +33,13 @@ struct Record {
     removed: BTreeMap<String, Settings>,
 }
 
-/// Follows the limits in this node's file.
+/// Detects edits to the model limits in this node's configuration file, and writes them to the ledger.
 pub(crate) struct FileLimits {
     app: Arc<App>,
     writer: LimitWriter,
     path: PathBuf,
-    /// The recorded limits. They are absent on a node's first start, when the file only provides the limits of pools
-    /// that the ledger lacks.
+    /// The limits that the configuration file had when it was last applied. It is `None` at a node's first start, when
+    /// the file only supplies the limits of pools that the ledger does not have yet.
     record: Mutex<Option<Record>>,
 }
 
@@ -59,7 +60,8 @@ impl FileLimits {
         Arc::new(Self { app, writer, path, record: Mutex::new(record.ok()) })
     }
 
-    /// Applies the edited limits, and keeps retrying in the background while the cluster is unavailable.
+    /// Writes the limits that were edited in the configuration file to the ledger. If the cluster is unavailable,
+    /// returns after `WAIT_MAX` and keeps retrying in the background.
     pub(crate) async fn apply_with_retry(self: &Arc<Self>) {
         let schedule = Schedule::until_success(RETRY_AFTER);
         let task = self.app.jobs().schedule(Job::new("config-limits"), schedule, self.clone(), |limits| {

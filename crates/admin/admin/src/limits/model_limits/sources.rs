@@ -8,7 +8,7 @@ use engine::routing::ServedConfig;
 use ledger::model::{DegradedMode, PoolLimits};
 use std::collections::BTreeMap;
 
-/// Returns the pools that added models declare.
+/// Returns the pools that are declared by models added through the admin API, by pool name.
 pub(crate) fn cluster_entries(configured: &ServedConfig) -> BTreeMap<String, ClusterEntry> {
     let in_file: BTreeMap<_, _> = seeds(&configured.file).map(|seed| (seed.name.clone(), seed)).collect();
     let served =
@@ -21,7 +21,9 @@ pub(crate) fn cluster_entries(configured: &ServedConfig) -> BTreeMap<String, Clu
     entries.collect()
 }
 
-/// Returns the source of each limit of a pool that is set or was removed. `set_by` describes the limits that time rules affect.
+/// Returns where each of a pool's limits comes from, by limit name: `file`, `model`, `override` or `time_rule`. Limits
+/// that were never set are omitted, but limits that were removed are included. `set_by` describes the limits that
+/// schedules (time rules) affect.
 pub(crate) fn sources(
     seeds: &SeedTable,
     pool: &str,

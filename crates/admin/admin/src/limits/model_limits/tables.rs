@@ -8,12 +8,14 @@ use gateway_config::{AddedModels, Config};
 use ledger::model::PoolLimits;
 use serde_json::{Map, Value};
 
-/// Returns the added models with their current limits. Values of time rules are omitted, because the rules are exported separately.
+/// Returns the models that were added through the admin API, with their limits updated to the current values in the
+/// ledger. Values set by schedules (time rules) are ignored, because schedules are exported separately.
 pub(crate) fn with_current_limits(writer: &LimitWriter, file: &Config, added: &AddedModels) -> AddedModels {
     with_limits(file, added, |pool, _| writer.current(pool))
 }
 
-/// Returns the added models with the limits that `wanted` returns for a pool and its declared limits.
+/// Returns a copy of the models that were added through the admin API, with their limits replaced. `wanted` receives
+/// each pool's name and declared limits, and returns the limits to use, or `None` to leave them unchanged.
 pub(super) fn with_limits(
     file: &Config,
     added: &AddedModels,
@@ -37,7 +39,8 @@ pub(super) fn with_limits(
     added
 }
 
-/// Updates the displayed table of a model. `find` returns the declaration of a pool and its limits in effect.
+/// Replaces the declared limits in a model's settings `table` with the limits that are in effect, for display. `find`
+/// takes a pool name, and returns that pool's declaration and its limits in effect.
 pub(crate) fn show_active_limits(
     model: &str,
     table: &mut Map<String, Value>,
@@ -52,7 +55,8 @@ pub(crate) fn show_active_limits(
     });
 }
 
-/// Calls `visit` with the pool name and the table of a model and of each of its targets.
+/// Calls `visit` for a model's settings table and for the table of each of its targets. The first argument is the pool
+/// name: `MODEL` or `MODEL@TARGET`.
 fn visit_tables(model: &str, table: &mut Map<String, Value>, visit: impl Fn(&str, &mut Map<String, Value>)) {
     visit(model, table);
     let targets = table.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
@@ -63,7 +67,8 @@ fn visit_tables(model: &str, table: &mut Map<String, Value>, visit: impl Fn(&str
     }
 }
 
-/// Rewrites the limits that differ from the declared ones. A key that the table would inherit from the file is cleared with 0.
+/// Writes each limit that differs between `declared` and `wanted` to the settings `table`, using its `wanted` value. A
+/// removed key that the table would inherit from the configuration file (`inherited`) is set to 0, which disables it.
 fn replace(
     table: &mut Map<String, Value>,
     declared: &Settings,

@@ -75,7 +75,8 @@ impl LimitWriter {
         Err(unconfirmed())
     }
 
-    /// Returns the operations for one pool, starting with the change of its limits. There are none if the patch changes nothing.
+    /// Returns the ledger operations that apply `patch` to the pool `name`, with the limit change as the first
+    /// operation. The list is empty if the patch changes nothing.
     fn ops(&self, name: &str, patch: &Settings) -> Result<Vec<Op>, AdminError> {
         let request_us_max = self.seeds.get(name).map(|seed| seed.request_us_max());
         let (mut ops, mode) = self.leader.with_state(|state| {

@@ -19,16 +19,18 @@ const RATE_WINDOW_US: u64 = 60_000_000;
 /// The period before a request that is searched for other requests that were running or queued at the same time.
 const LOOKBACK_US: u64 = 600_000_000;
 
-/// The other callers that affected a request.
+/// The callers that competed with a request for the limit that delayed or rejected it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Competitors {
     /// The callers that were using the limit when the request arrived, largest share first.
     pub(crate) holders: Vec<Share>,
-    /// The start of the period that `holders` covers, or `None` if it covers the requests running at that moment.
+    /// The start of the period whose usage `holders` counts, in Unix microseconds. It is `None` for a concurrency
+    /// limit, where `holders` counts the requests that were running when the explained request arrived.
     pub(crate) since_us: Option<u64>,
     /// The callers that were served while the request waited.
     pub(crate) served_first: Vec<Share>,
-    /// Whether there were too many surrounding requests to read them all.
+    /// Whether the lists of callers may be incomplete, because too many requests arrived around the same time to read
+    /// them all.
     pub(crate) is_partial: bool,
 }
 
@@ -44,7 +46,8 @@ pub(crate) struct Share {
 type Shares = BTreeMap<CallerIds, (u64, u64)>;
 
 impl Competitors {
-    /// Finds the other callers for the attempt that hit a limit.
+    /// Finds the callers that competed with the given attempt for the limit that it hit. The result is empty if the
+    /// attempt hit no limit.
     pub(crate) async fn find(
         identity: &Identity,
         calendar: &Calendar,

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use ledger::model::{Dimension, ScopeKind, Spend};
 use store::usage::decisions::{Amounts, AttemptEnd, Entry, Head, ReachedLimit, RejectionDetails};
 
-/// The names that the sentences use.
+/// The display names and the time zone that appear in the explanation of a request.
 pub(crate) struct Names<'a> {
     /// The name of the request's API key.
     pub(crate) key: Option<&'a str>,
@@ -19,7 +19,7 @@ pub(crate) struct Names<'a> {
     pub(crate) zone: &'a TimeZone,
 }
 
-/// Returns the three sentences that explain a request.
+/// Returns three sentences that explain a request to its caller: what happened, why, and what to do next.
 pub(crate) fn summarize(history: &RequestHistory, others: &Competitors, names: &Names<'_>) -> [String; 3] {
     let [reason, next] = match history.limited_attempt() {
         Some((head, entry)) if head.rejection.is_some() || history.last().0.rejection.is_none() => {
@@ -67,7 +67,8 @@ fn describe_outcome(history: &RequestHistory, names: &Names<'_>) -> String {
     )
 }
 
-/// Describes a successful request. Earlier attempts took time too, so only a first attempt counts as not delayed.
+/// Returns the end of a sentence about a successful request, e.g. "succeeded on attempt 2". Only a first attempt is
+/// described as "without waiting", because retries delay a request too.
 fn describe_success(attempts: usize, queue_wait: Option<String>) -> String {
     match (attempts, queue_wait) {
         (1, None) => "succeeded without waiting in the queue".to_owned(),
@@ -76,7 +77,8 @@ fn describe_success(attempts: usize, queue_wait: Option<String>) -> String {
     }
 }
 
-/// Describes why a rate limit was reached, given the amount that was used in the preceding minute.
+/// Returns a clause that explains why a rate limit was reached. `used` is the usage in the preceding minute, and
+/// `own_share` is optional text with the caller's percentage of that usage.
 fn explain_rate_limit(limit: &ReachedLimit, used: u64, own_share: &str) -> String {
     if used == 0 {
         return "the limit was exhausted".to_owned();

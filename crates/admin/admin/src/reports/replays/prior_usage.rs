@@ -10,10 +10,11 @@ use std::collections::HashMap;
 use store::identity::{Identity, ModelQuotas, ReportSize};
 use store::usage::{GroupBy, ReportFilter, UsageSum};
 
-/// The usage of each model in one time range, by key, user or team ID.
+/// Maps a key, user or team ID to its usage in one time range, as pairs of model name and usage totals.
 type TotalsByTenant = HashMap<String, Vec<(String, UsageSum)>>;
 
-/// A cache of the usage totals that have been read.
+/// Computes how much of each quota was already used when a replay starts, and caches the usage totals that it reads
+/// from the database.
 pub(super) struct PriorUsageCache<'a> {
     identity: &'a Identity,
     quotas: &'a QuotaLedger,
@@ -26,7 +27,8 @@ impl<'a> PriorUsageCache<'a> {
         Self { identity, quotas, start_us, cached: HashMap::new() }
     }
 
-    /// Returns the earlier usage of the quotas of a key, user or team, or of one of its model groups.
+    /// Returns how much of each hard quota in `limits` was already used when the replay starts. `owner` is a key, user
+    /// or team. If `group` is set, only the usage of that group's models counts.
     pub(super) async fn get(
         &mut self,
         owner: Scope,

@@ -14,34 +14,39 @@ use store::identity::LimitsChange;
 
 const MINUTE_US: u128 = 60_000_000;
 
-/// The limits in effect, according to the ledger and the configuration.
+/// A snapshot of the limits currently in effect, taken from the replicated cluster state and the configuration. Replay
+/// scenarios are applied on top of it.
 pub(crate) struct CurrentLimits {
-    /// Each pool's own limits without schedules, and the limits that its provider has reported.
+    /// Two sets of limits for each pool, by pool name: the pool's own limits before any schedule is applied, and the
+    /// limits that its provider has reported.
     pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
-    /// The names of the pools that would contain the limits of each model's targets, for a model with several targets.
+    /// For each model, the pool names (`model@target`) under which the limits of its individual targets are stored.
+    /// These pools are used by models with several targets, and may not exist.
     targets: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// The models that have replicas.
     pub(crate) with_replicas: BTreeSet<Arc<str>>,
     rules: Vec<TimeRule>,
     options: Options,
-    /// Whether limits are enforced at all. `has_priorities` is the same switch for priorities.
+    /// Whether limit enforcement is enabled in the configuration.
     pub(crate) has_limits: bool,
     pub(crate) has_priorities: bool,
 }
 
-/// A set of changes to the current limits.
+/// A hypothetical set of changes to the current limits, whose effect a replay simulates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scenario {
     pub(crate) pools: BTreeMap<Arc<str>, PoolLimits>,
-    /// The percentage by which each model's limits are multiplied, including its target and provider limits.
+    /// Scale factors for limits, by model, in percent (200 doubles the limits). A factor also applies to the limits of
+    /// the model's targets and provider.
     pub(crate) scale_percents: BTreeMap<Arc<str>, u64>,
     pub(crate) tenants: BTreeMap<Scope, Tenant>,
     pub(crate) profiles: BTreeMap<String, LimitsChange>,
     /// The changed schedules, by name. `None` removes a schedule.
     pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
-    /// The values that schedules leave unchanged.
+    /// The limits that keep a fixed value in this scenario, even if a schedule would change them. Each entry is the
+    /// limit's owner and the type of limit.
     pub(crate) pinned: BTreeSet<(TimedSubject, TimedKind)>,
-    /// The assumptions for values that are not known exactly.
+    /// The direction in which the replay biases its estimates of values that are not known exactly.
     pub(crate) estimate_bias: EstimateBias,
     /// Whether the replay records the effect of each limit.
     pub(crate) records_limit_effects: bool,
@@ -79,7 +84,8 @@ impl CurrentLimits {
         }
     }
 
-    /// Returns a pool's own limits, or `None` if the pool does not exist.
+    /// Returns the limits set directly on the pool `label`, with the changes of `scenario` applied and without
+    /// provider-reported limits. Returns `None` if the pool does not exist.
     pub(crate) fn own_limits(&self, scenario: &Scenario, label: &str) -> Option<PoolLimits> {
         scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[base, _]| *base))
     }
@@ -147,7 +153,7 @@ fn per_min(limit: BucketLimit) -> u64 {
     u64::try_from(u128::from(limit.rate.units) * MINUTE_US / u128::from(limit.rate.per_us.max(1))).unwrap_or(u64::MAX)
 }
 
-/// Returns the lower value of each limit.
+/// Combines two sets of pool limits by taking the stricter value for each rate limit and for concurrency.
 fn min_limits(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     let lower = |at: usize| {
         [one, other].into_iter().filter_map(|limits| limits.rates()[at]).min_by_key(|limit| per_min(*limit))
@@ -156,7 +162,7 @@ fn min_limits(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(lower)) }
 }
 
-/// Returns the sum of each limit. The sum is unlimited if either side is unlimited.
+/// Adds two sets of pool limits field by field. A field is unlimited in the result if it is unlimited in either input.
 fn sum(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     let both = |at: usize| {
         let one = one.rates()[at]?;

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 /// The fields of a rule that a request can set. Omitted fields keep their values.
 pub(super) struct RuleFields {
     scope: RuleScope,
-    /// The new mode. `Some(None)` inherits the mode of the broader scope.
+    /// The rule's new mode in `scope`. `None` keeps the current mode, and `Some(None)` clears it so that the mode of
+    /// the broader scope applies.
     mode: Option<Option<Mode>>,
     pattern: Option<String>,
     match_bytes_max: Option<u64>,
@@ -45,7 +46,8 @@ impl RuleFields {
         self.filter.is_given()
     }
 
-    /// Returns the audit detail of the change. It omits the words, and the pattern, which may contain such words.
+    /// Returns the JSON that describes this guardrail change in the audit log. Word lists and the pattern may contain
+    /// sensitive terms, so only their sizes are included.
     pub(super) fn audit_detail(&self) -> Value {
         let count = |texts: &Option<Vec<String>>| texts.as_ref().map(Vec::len);
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
@@ -173,8 +175,8 @@ fn matches_same_content(one: &Rule, other: &Rule) -> bool {
     (&one.finds, &one.near, &one.allow, &one.allow_for) == (&other.finds, &other.near, &other.allow, &other.allow_for)
 }
 
-/// Compiles a rule once, so that no node receives a rule that fails to compile. For a pattern, also records the longest
-/// possible match.
+/// Validates a guardrail rule by compiling it, so that an invalid rule is never sent to other nodes. For a pattern
+/// rule, also stores the length of the longest possible match in `rule`.
 fn build(name: &str, rule: &mut Rule) -> Result<(), AdminError> {
     let modes = BTreeMap::from([(RuleScope::Cluster, Mode::Redact)]);
     let trial_rule = Rule { modes, looks_at: ScanTarget::Both, ..rule.clone() };

@@ -6,8 +6,8 @@ use crate::settings::redacted_settings::{missing_error, restore};
 use admin_api::guardrails::changes::GuardrailServiceUpdate;
 use firewall::rules::{Detector, NEW_CHARACTERS_MAX, Service, UnreadablePolicy};
 
-/// A type of external guardrail: the field that selects it, the constructor for its rule, and its default timeout in
-/// milliseconds.
+/// Describes a type of external guardrail service. The elements are the request field that selects the type, the
+/// `Detector` constructor, and the default timeout in milliseconds.
 type Kind = (&'static str, fn(Service) -> Detector, u64);
 
 const KINDS: [Kind; 6] = [
@@ -21,7 +21,8 @@ const KINDS: [Kind; 6] = [
 
 /// The fields of an external guardrail that a request can set. Omitted fields keep their values.
 pub(super) struct FilterFields {
-    /// The selected types, each with its URL, or with its ARN for a Bedrock guardrail.
+    /// The external guardrail types that the request selects, each with the service's URL (or its ARN, for a Bedrock
+    /// guardrail).
     selected: Vec<(Kind, String)>,
     settings: Settings,
 }
@@ -79,7 +80,7 @@ impl FilterFields {
         Ok(Self { selected: named, settings })
     }
 
-    /// Returns whether the request sets any of these fields.
+    /// Returns whether the request contains any setting for an external guardrail.
     pub(super) fn is_given(&self) -> bool {
         !self.selected.is_empty() || self.settings != Settings::default()
     }
@@ -89,7 +90,8 @@ impl FilterFields {
         self.selected.iter().map(|((kind, ..), _)| *kind)
     }
 
-    /// Returns the new destination of scanned text for the audit log: the ARN, or only the origin of the URL.
+    /// Returns the address of the external service that will receive scanned text, for the audit log. An ARN is
+    /// returned in full, and a URL is reduced to its origin. Returns `None` if the request sets no address.
     pub(super) fn audit_detail(&self) -> Option<String> {
         let named = self.settings.url.as_ref().or(self.selected.first().map(|(_, text)| text))?;
         if named.starts_with("arn:") {
@@ -99,7 +101,8 @@ impl FilterFields {
         }
     }
 
-    /// Applies these fields to a rule's detector and returns the result.
+    /// Merges the request's external guardrail settings into `before`, the rule's current detector, and returns the
+    /// updated detector.
     pub(super) fn apply_to(mut self, before: Detector) -> Result<Detector, AdminError> {
         let named = self.selected.pop();
         let previous_kind = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());

@@ -2,7 +2,8 @@
 
 use firewall::rules::Detector;
 
-/// The built-in rules whose released title differs from their description.
+/// Pairs of built-in rule name and API `title`, for the rules whose `title` differs from their current `description`.
+/// These titles have already been released and must not change.
 const BUILT_IN: [(&str, &str); 21] = [
     ("api_key_named", "API key without a begin of its own, after a word such as `API_KEY`"),
     ("au_tfn", "Australian tax file number, after its name"),
@@ -27,7 +28,8 @@ const BUILT_IN: [(&str, &str); 21] = [
     ("uk_nino", "British national insurance number"),
 ];
 
-/// Returns the released title of a rule, or `None` if it equals the rule's description.
+/// Returns the API `title` of a guardrail rule, which keeps the wording of earlier releases for compatibility. Returns
+/// `None` if the title is the same as the rule's `description`.
 pub(super) fn released_title(name: &str, detector: &Detector, url: &str) -> Option<String> {
     Some(match detector {
         Detector::BuiltIn => BUILT_IN.iter().find(|(rule, _)| *rule == name)?.1.to_owned(),

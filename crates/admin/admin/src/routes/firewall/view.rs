@@ -44,8 +44,8 @@ pub(super) async fn list(admin: &Admin, state: &FirewallState, is_selected: impl
     }
 }
 
-/// Returns the model that the `tokligence-names` service next to this node runs, and its speed. Returns `None` if the
-/// service does not respond.
+/// Queries the name detection service (`tokligence-names`) that runs alongside this node for its model and its speed.
+/// Returns `None` if the service does not respond.
 async fn name_detection_model(admin: &Admin, service: &Service) -> Option<NameDetectionModel> {
     let about = admin.app.firewall_services.names_model(service).await?;
     Some(NameDetectionModel {
@@ -159,8 +159,8 @@ fn description(name: &str, rule: &Rule) -> String {
     }
 }
 
-/// Returns the length of a rule's longest match, in bytes. Up to this much of a response may be buffered until a match
-/// is decided.
+/// Returns the length of the longest text that a rule can match, in bytes, or `None` for an external guardrail. Up to
+/// this many bytes of a response may be buffered to decide whether they match.
 fn longest_match_bytes(name: &str, rule: &Rule) -> Option<usize> {
     match &rule.finds {
         Detector::BuiltIn => builtin::find(name).map(|known| known.max_match_len),

@@ -12,7 +12,8 @@ use gateway_config::calendar::Calendar;
 use ledger::model::{Priority, ScopeKind};
 use store::identity::{Delegation, Key, KeyChange, NewKey, OwnerRef, RouteGroup, Scopes, Tier};
 
-/// Returns the change that the settings request. `current` is `None` for a new key.
+/// Validates and authorizes the requested API key settings, and converts them to a `KeyChange`. `current` is the key
+/// being updated, or `None` when a key is being created.
 pub(in crate::routes) async fn parse_settings(
     admin: &Admin,
     principal: &AdminPrincipal,
@@ -102,7 +103,7 @@ async fn authorize(
     Ok(())
 }
 
-/// Returns a new key that has the requested settings, and the defaults for all others.
+/// Builds a new API key from the settings in `change`, using defaults for the settings that `change` omits.
 pub(in crate::routes) fn new_key(admin: &Admin, name: &str, change: KeyChange, delegation: Delegation) -> NewKey {
     let KeyChange {
         tier,
@@ -165,7 +166,8 @@ fn expiry_time(expires_in_s: Patch<u64>) -> Patch<u64> {
     }
 }
 
-/// Returns the end of a day in the time zone of the key's team, or else in the time zone in which quotas reset.
+/// Returns the time at which `day` ends, in Unix microseconds, for use as a key's expiration time. Uses the time zone
+/// of the key's team, or `quotas.time_zone` if the team has none.
 async fn end_of_day(
     admin: &Admin,
     day: time::Date,

@@ -6,7 +6,8 @@ use base::clock::cluster_wall_us;
 use store::format::rfc3339;
 use store::identity::Key;
 
-/// Returns the API form of a key, without the fields that only some endpoints include.
+/// Converts a stored API key to its admin API representation. `last_used_on`, `fullest_quota` and `notes` are left
+/// empty, because only some endpoints fill them in.
 pub(in crate::routes) fn view(key: &Key) -> ApiKey {
     // Every field is listed, so that a new setting cannot be left out of the response by accident.
     let Key {

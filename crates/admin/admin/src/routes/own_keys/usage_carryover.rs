@@ -11,11 +11,11 @@ use store::identity::{ExternalChange, Key, quota_name};
 
 /// The pause between checks for running requests of a revoked key.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The number of such checks.
+/// The maximum number of times to check whether the revoked keys still have running requests.
 const POLLS_MAX: u32 = 50;
 
-/// Starts each quota of a new key at the highest usage among the user's revoked keys with the same profile. Each of those keys started at
-/// the usage of its predecessors, so the highest value is the total.
+/// Sets the initial usage of a new key's quotas, so that replacing a key does not reset them. Uses the highest usage
+/// among the user's revoked keys with the same profile, which already includes the usage carried over from older keys.
 pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &Key) -> Result<(), AdminError> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| key.limits.quota(*kind) > 0).collect();
     let Some((user, profile)) = key.caller.user.zip(key.profile.as_deref()).filter(|_| !kinds.is_empty()) else {
@@ -48,7 +48,8 @@ pub(super) async fn carry_over(admin: &Admin, principal: &AdminPrincipal, key: &
     Ok(())
 }
 
-/// Returns the usage of revoked keys after their last requests have settled on all nodes.
+/// Waits until the revoked `keys` have no running requests on any node, then returns their quota usage. Fails if the
+/// requests do not complete in time.
 async fn settled_usage(admin: &Admin, keys: &[[u8; 16]]) -> Result<Vec<QuotaUse>, AdminError> {
     for _ in 0..POLLS_MAX {
         if !admin.capacity.leader().catch_up().await {

@@ -12,8 +12,8 @@ use axum::extract::State;
 use ledger::model::{Credential, Scope, ScopeKind};
 use store::identity::{Key, ListPage, PAGE_SIZE};
 
-/// Lists the user's own keys, which are revoked with the user, and the team's application keys, which the user may know
-/// but which stay valid.
+/// Lists the API keys that matter when a user leaves: the user's own keys, which are revoked when the user is deleted,
+/// and the shared keys of the user's teams, which stay valid although the user may know them.
 pub(in crate::routes) async fn list_keys(
     State(admin): State<Admin>,
     principal: AdminPrincipal,
@@ -54,7 +54,7 @@ async fn collect_keys(
     }
 }
 
-/// Deletes a user if necessary, and erases the user's names from the database.
+/// Deletes a user, unless already deleted, and anonymizes the user's records in the database.
 pub(in crate::routes) async fn erase(
     State(admin): State<Admin>,
     principal: AdminPrincipal,

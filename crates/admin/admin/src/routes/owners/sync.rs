@@ -33,7 +33,8 @@ use store::identity::{
 /// The maximum body size, which is enough for a hundred thousand users with their keys.
 const BODY_MAX: usize = 64 << 20;
 
-/// The maximum length of the display form that a key's issuer gave it, e.g. `sk-...abcd`.
+/// The maximum length, in characters, of an imported API key's masked form as the source gateway shows it, e.g.
+/// `sk-...abcd`.
 const DISPLAY_CHARS_MAX: usize = 24;
 
 pub(in crate::routes) async fn sync(
@@ -82,10 +83,11 @@ pub(in crate::routes) async fn sync(
     }))
 }
 
-/// The old and new value of each changed field.
+/// Maps the name of each changed field to its `[old, new]` values.
 type FieldChanges = BTreeMap<String, [Value; 2]>;
 
-/// The outcome for one row.
+/// What the import does with one user, team or key: create, change or suspend it, leave it unchanged, or reject its
+/// row.
 #[derive(Debug)]
 struct RowOutcome {
     kind: &'static str,
@@ -97,7 +99,7 @@ struct RowOutcome {
 }
 
 impl RowOutcome {
-    /// Returns a row that the import leaves out, with the reason.
+    /// Creates the outcome for the input row at index `at`, which the import skips for the given `reason`.
     fn skipped(kind: &'static str, at: usize, name: String, reason: &str) -> Self {
         Self {
             kind,
@@ -125,20 +127,23 @@ impl RowOutcome {
 struct SyncPlanner<'a> {
     admin: &'a Admin,
     principal: &'a AdminPrincipal,
-    /// The name of the source gateway; empty for a spreadsheet.
+    /// The name of the gateway that the data is imported from. Empty if the data comes from a spreadsheet.
     source_name: String,
     steps: Vec<RowOutcome>,
-    /// The changes to apply, each with the index of its step.
+    /// The changes that the import will write to the database, each with the index of its entry in `steps`.
     queued_changes: Vec<(usize, ImportEntry)>,
-    /// The local IDs of teams and users, by their IDs in the source.
+    /// Maps a team's or user's ID in the source gateway to its ID in this gateway.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
-    /// The source IDs of teams and users that were removed here. An import does not bring them or their keys back.
+    /// The teams and users that were deleted from this gateway, by their ID in the source gateway. An import does not
+    /// recreate them or their keys.
     removed: HashSet<(ScopeKind, String)>,
 }
 
-/// An input row and its origin. Its fields are compared as JSON, and only those that differ are validated.
+/// A user, team or key from the import request. Its fields stay as JSON so that they can be compared with the current
+/// values, and only the fields that differ are validated.
 struct SourceRow {
-    /// The row's identifier in the source.
+    /// The row's identity in the gateway that it is imported from, in the form `SOURCE:ID`. `None` for a spreadsheet
+    /// row or a row without an ID.
     origin: Option<String>,
     /// The row's original fields, as JSON text.
     original: String,
@@ -236,7 +241,8 @@ impl SyncPlanner<'_> {
         Ok(())
     }
 
-    /// Queues the suspension of this source's users whose IDs are not in `imported`.
+    /// Queues the suspension of the users from this import source that are missing from the current import. `imported`
+    /// contains the IDs of the users that are present.
     fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
         let is_from_source = |owner: &Owner| self.source_name.is_empty() || self.is_same_source(owner.source.as_ref());
         let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_from_source(owner));
@@ -270,7 +276,8 @@ impl SyncPlanner<'_> {
         source.is_some_and(|source| source.origin.split_once(':').is_some_and(|(from, _)| from == self.source_name))
     }
 
-    /// Splits a row into its origin and its fields.
+    /// Builds a `SourceRow` from the JSON fields of an input row. The `id` field becomes the row's `origin`, and dollar
+    /// amounts are converted to nano-USD.
     fn row(&self, mut fields: JsonObject) -> SourceRow {
         let id =
             fields.remove("id").and_then(|id| id.as_str().map(str::to_owned)).filter(|_| !self.source_name.is_empty());
@@ -287,7 +294,8 @@ impl SyncPlanner<'_> {
         SourceRow { origin: id.map(|id| format!("{}:{id}", self.source_name)), original, fields }
     }
 
-    /// Returns the change that a row requests for a user or team, and the fields that differ from the current values.
+    /// Compares an imported row with the existing user or team (`found`). Returns the validated change to apply, and
+    /// the old and new values of the fields that differ.
     async fn owner(
         &self,
         kind: ScopeKind,
@@ -340,12 +348,13 @@ impl SyncPlanner<'_> {
         Ok(OwnerChange { name, ..parse_user_settings(self.admin, settings).await? })
     }
 
-    /// Returns whether a row's field refers to a team or a user that was removed here.
+    /// Returns whether `field` of an imported row refers to a team or user that has been deleted from this gateway.
     fn refers_to_removed(&self, fields: &JsonObject, field: &str, kind: ScopeKind) -> bool {
         fields.get(field).and_then(Value::as_str).is_some_and(|id| self.removed.contains(&(kind, id.to_owned())))
     }
 
-    /// Removes a field that refers to a team or user by its source ID, and returns the local ID.
+    /// If `field` contains the source gateway's ID of a team or user in this import, removes the field and returns the
+    /// corresponding ID in this gateway.
     fn take_id(&self, fields: &mut JsonObject, field: &str, kind: ScopeKind) -> Option<[u8; 16]> {
         let named = fields.get(field)?.as_str()?.to_owned();
         let id = *self.ids.get(&(kind, named))?;
@@ -353,7 +362,8 @@ impl SyncPlanner<'_> {
         Some(id)
     }
 
-    /// Imports keys. Returns the previously imported keys that no longer exist in the source.
+    /// Queues the changes for the imported API key rows. Returns the previously imported keys that no longer exist in
+    /// the source gateway.
     async fn keys(&mut self, rows: Vec<Row<SyncKey>>) -> Result<Vec<MissingKey>, AdminError> {
         if self.source_name.is_empty() {
             return Ok(Vec::new());
@@ -450,7 +460,8 @@ impl SyncPlanner<'_> {
     }
 }
 
-/// A key's row, with its secrets separated from the fields that are compared and stored.
+/// An API key from the import request, with the hashes of its secrets split off from the ordinary fields that are
+/// compared and stored.
 struct KeyRow {
     hash: KeyHash,
     prefix: String,
@@ -489,12 +500,14 @@ fn to_json(view: Option<impl Serialize>) -> Value {
     serde_json::to_value(view).unwrap_or_default()
 }
 
-/// Returns whether a row matched a user only by a name that the user's team lead or the user can choose.
+/// Returns whether `user` signs in through SSO with an email address other than the imported row's `email`. The row
+/// then matched only by name, which is not trustworthy because the user or the team lead can choose the name.
 fn is_name_only_match(user: &Owner, email: &str) -> bool {
     user.is_linked && !email.is_empty() && user.email.as_deref() != Some(email)
 }
 
-/// Returns the fields that have changed in the source since the last import and that differ from the current values.
+/// Finds the fields of `row` that have changed in the source since the last import and that differ from the `current`
+/// values. Returns those fields to apply, and their old and new values for the report.
 fn differences(
     row: &SourceRow,
     source: Option<&Source>,

@@ -6,7 +6,8 @@ use admin_api::access::users::User;
 use store::format::rfc3339;
 use store::identity::{MemberKeys, Owner};
 
-/// Returns the API form of a user, without the fields that only some endpoints include.
+/// Converts a stored user to its admin API representation. `fullest_quota` and `notes` are left empty, because only
+/// some endpoints fill them in.
 pub(super) fn user_view(user: &Owner) -> User {
     User {
         id: hex::encode(user.scope.id),
@@ -31,7 +32,8 @@ pub(super) fn user_view(user: &Owner) -> User {
     }
 }
 
-/// Returns the API form of a team, without the fields that only some endpoints include.
+/// Converts a stored team to its admin API representation. `fullest_quota` and `notes` are left empty, because only
+/// some endpoints fill them in.
 pub(super) fn team_view(team: &Owner) -> Team {
     let MemberKeys { profile, models, priority, max_keys: member_keys } = &team.members;
     Team {

@@ -21,7 +21,7 @@ use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas};
 const UNSUPPORTED_MESSAGE: &str = "This change cannot be previewed. A preview supports only changes to limits: model \
      limits, key, user and team limits, quotas, profiles and schedules.";
 
-/// The version that a change expects. A preview ignores it.
+/// The optional `version` field in the body of a previewed change. A preview accepts the field but ignores its value.
 #[derive(Deserialize, JsonSchema)]
 struct VersionField {
     #[serde(rename = "version")]
@@ -38,7 +38,7 @@ struct LimitFields {
     keep: bool,
 }
 
-/// The additional fields of a key update that a replay can simulate.
+/// The priority fields of an API key update, which a replay can simulate in addition to `LimitFields`.
 #[derive(Deserialize, JsonSchema)]
 struct PriorityFields {
     tier: Option<Tier>,
@@ -48,7 +48,7 @@ struct PriorityFields {
     priority_ceiling: Option<u8>,
 }
 
-/// A scenario under construction.
+/// Builds a replay `Scenario` from the changes in a preview request.
 pub(super) struct Changes<'a> {
     pub(super) admin: &'a Admin,
     pub(super) principal: &'a AdminPrincipal,
@@ -59,7 +59,8 @@ pub(super) struct Changes<'a> {
 }
 
 impl Changes<'_> {
-    /// Adds one change. `path` is relative to the admin API.
+    /// Adds the effect of one admin API call to the scenario, without executing the call. `path` is relative to
+    /// `/api/v1/admin`.
     pub(super) async fn add(&mut self, method: &str, path: &str, mut body: JsonObject) -> Result<(), AdminError> {
         take_fields::<VersionField>(&mut body)?;
         let (list, name) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
@@ -114,8 +115,9 @@ impl Changes<'_> {
         Ok(())
     }
 
-    /// Adds a change to `key:NAME`, `user:NAME` or `team:NAME`. If `is_quota_change` is set, the `models` field selects a
-    /// per-model quota. Otherwise, it lists the models that a key can use.
+    /// Adds a limit change for `named` (`key:NAME`, `user:NAME` or `team:NAME`) to the scenario. If `is_quota_change`
+    /// is true, the body's `models` field selects a per-model quota. Otherwise, that field lists the models that a key
+    /// can use, which is not simulated.
     async fn tenant(&mut self, named: &str, mut body: JsonObject, is_quota_change: bool) -> Result<(), AdminError> {
         let found = quotas::find(self.admin, named, None).await?;
         self.principal.require_view(found.team)?;
@@ -169,7 +171,7 @@ impl Changes<'_> {
         self.scenario.pinned.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (subject.clone(), kind)));
     }
 
-    /// Records changed session limits as ignored, because sessions are not replayed.
+    /// Adds any session limits in `change` to `ignored_fields`, because a replay does not simulate sessions.
     fn ignore_session_limits(&mut self, change: &LimitsChange) {
         let set = change.apply_to(Limits::default());
         let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.get(&set) > 0);

@@ -8,7 +8,8 @@ use replay::Tally;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The tolerances within which a replay under the current limits counts as matching what happened.
+/// This constant and the next three define how far a replay under the current limits can deviate from the recorded
+/// outcomes and still count as a match.
 ///
 /// The tolerance for rejections is a percentage of a key's requests. The tolerance for the median wait is a percentage
 /// of that median. The slack values treat one or two requests, and one leader round, as noise.
@@ -17,17 +18,17 @@ const REJECTED_SLACK: u64 = 2;
 const WAIT_PERCENT: u64 = 10;
 const WAIT_SLACK_US: u64 = 50_000;
 
-/// The slack for a precise result. A figure is precise if its whole range is within the percentages above, or within
-/// this time.
+/// The minimum tolerance for a predicted median wait, in microseconds. The prediction counts as precise if its whole
+/// possible range is within this time, or within `WAIT_PERCENT`, of the median.
 const PRECISE_SLACK_US: u64 = 20_000;
-/// The percentiles of served requests between which the median wait may lie, because that many requests may be decided
-/// differently.
+/// The lower and upper percentile of the replayed waits that bound the true median wait. The median is uncertain
+/// because up to `REJECTED_PERCENT` of the requests may be decided differently than in the replay.
 const MEDIAN_RANGE: [u64; 2] = [50 - REJECTED_PERCENT, 50 + REJECTED_PERCENT];
-/// The threshold for estimated responses. If fewer than one in this many is estimated, estimation errors cannot move a
-/// key's figures by as much as the tolerance.
+/// A key's replay results are considered sensitive to estimation errors if at least one in this many of its requests
+/// relies on an estimate. With fewer estimates, the error stays within the tolerances.
 const ESTIMATED_ONE_IN: u64 = 10;
 
-/// The maximum number of keys that a sentence lists.
+/// The maximum number of API keys that a sentence in the preview summary names.
 const LISTED_MAX: usize = 3;
 
 /// The actual and replayed outcomes for the requests of one key, or of all keys.
@@ -36,15 +37,17 @@ pub(in crate::routes) struct ReplayComparison {
     pub(in crate::routes) actual: Tally,
     pub(in crate::routes) baseline: Tally,
     pub(in crate::routes) changed: Tally,
-    /// The outcomes under the changed limits with all estimates at their shortest and at their longest, if those
-    /// replays were run.
+    /// The outcomes under the changed limits from two extra replays, one with the shortest and one with the longest
+    /// estimates of response size and duration. `None` if those replays were not run.
     pub(super) at_extremes: Option<[Tally; 2]>,
-    /// The maximum error in a wait that replaying in steps can cause.
+    /// The largest error in a simulated wait time, in microseconds, that results from running the replay in discrete
+    /// time steps. It is 0 for an exact replay.
     step_us: u64,
 }
 
-/// Aggregates the streams by key, with the most affected key first. If `team` is given, only that team is included.
-/// `baseline` and `changed` are the tallies of the outcome's runs.
+/// Sums the recorded and replayed outcomes for each API key, and returns them with the key's ID, most affected key
+/// first. `baseline` and `changed` are the results under the current and the changed limits. If `team` is set, only
+/// that team's requests count.
 pub(in crate::routes) fn group_by_key(
     outcome: &Outcome,
     [baseline, changed]: [&[Tally]; 2],
@@ -84,7 +87,8 @@ impl ReplayComparison {
         })
     }
 
-    /// Returns whether the replay under the current limits matches what happened.
+    /// Returns whether the replay under the current limits reproduces the recorded rejections and median wait within
+    /// the tolerances, which indicates that the preview is reliable.
     pub(in crate::routes) fn is_confirmed(&self) -> bool {
         let Self { actual: happened, baseline: today, .. } = self;
         let real_us = happened.wait_percentile_us(50);
@@ -94,14 +98,14 @@ impl ReplayComparison {
             && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
     }
 
-    /// Returns whether estimation errors could be visible under the changed limits. This is the case if enough requests
-    /// have estimated responses or depend on how long permits are held.
+    /// Returns whether estimation errors could noticeably affect the results under the changed limits. This is the case
+    /// if enough requests have an estimated response size or are subject to a concurrency limit.
     pub(super) fn depends_on_estimates(&self) -> bool {
         self.changed.estimated.max(self.changed.concurrency_limited) * ESTIMATED_ONE_IN >= self.changed.requests.max(1)
     }
 
-    /// Returns whether the rejections and the median wait under the changed limits are known as precisely as is
-    /// required to confirm a replay.
+    /// Returns whether the prediction for the changed limits is precise, meaning that the possible ranges of the
+    /// rejection count and of the median wait are both within the tolerances.
     pub(super) fn is_precise(&self) -> bool {
         let [rejected, waits_us] = self.ranges();
         let median_us = self.changed.wait_percentile_us(50);
@@ -111,7 +115,8 @@ impl ReplayComparison {
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
-    /// Returns the possible ranges of the rejections and of the median wait under the changed limits.
+    /// Returns two `[min, max]` ranges for the changed limits: first the number of rejections, then the median wait in
+    /// microseconds.
     fn ranges(&self) -> [[u64; 2]; 2] {
         let range = |first: [u64; 2], metric: fn(&Tally) -> u64| {
             self.at_extremes.iter().flatten().map(metric).fold(first, |[min, max], one| [min.min(one), max.max(one)])

@@ -40,7 +40,8 @@ pub(super) fn fetch_request(prefix: &str, hash: &Hash) -> KnownSetting {
     KnownSetting { name: name(prefix, hash), version: Version::default(), is_overridden: true }
 }
 
-/// Lists all documents that a node has. Documents that are not in effect are marked as overruled.
+/// Lists the documents in `stored` for a message to another node. Every document except the active one is flagged with
+/// `is_overridden`.
 pub(super) fn inventory(prefix: &str, stored: &StoredDocuments) -> Vec<KnownSetting> {
     let known = |(hash, written): (&Hash, &VersionedDocument)| KnownSetting {
         name: name(prefix, hash),

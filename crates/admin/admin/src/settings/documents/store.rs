@@ -14,7 +14,8 @@ use store::private_file;
 
 const VERSION: u32 = 1;
 
-/// The maximum number of pending changes that await the ledger's decision. Only one of them can take effect.
+/// The maximum number of proposed documents that a node stores while waiting for Raft to commit one of them. Only one
+/// of the proposals can take effect.
 const PENDING_MAX: usize = 16;
 
 /// The SHA-256 hash that identifies a document.
@@ -78,7 +79,8 @@ impl StoredDocuments {
         self.documents.get(&self.active_hash?)
     }
 
-    /// Drops the documents that can no longer take effect. The next document in the ledger always has a higher number.
+    /// Removes the inactive documents whose version number is not higher than the active document's. They can never
+    /// take effect, because version numbers only increase.
     fn drop_earlier(&mut self) {
         let number = self.active().map_or(0, |present| present.version.number);
         let active_hash = self.active_hash;
@@ -99,8 +101,8 @@ impl StoredDocuments {
 }
 
 impl Store {
-    /// Reads the file. If the file is unreadable, logs the error and starts empty, because other nodes have the same
-    /// documents.
+    /// Loads the document store from `path`. If the file is unreadable, logs the error and starts empty, because the
+    /// documents can be fetched from other nodes.
     pub(super) fn open(path: PathBuf, description: &str, fallback_note: &str) -> Self {
         let contents = read(&path).unwrap_or_else(|cause| {
             tracing::error!(file = %path.display(), %cause, "failed to read the {description}; until this node receives them \
@@ -114,7 +116,7 @@ impl Store {
         &self.contents
     }
 
-    /// Adds a document, writing to disk first.
+    /// Adds a document to the store. The in-memory copy is updated only after the file has been written.
     pub(super) fn add(&mut self, written: VersionedDocument) -> io::Result<()> {
         self.change(|contents| {
             contents.documents.insert(written.hash(), written);
@@ -122,7 +124,7 @@ impl Store {
         })
     }
 
-    /// Removes the document of a failed change.
+    /// Removes a document that was stored for a change that failed to commit. The active document is never removed.
     pub(super) fn remove(&mut self, hash: &Hash) -> io::Result<()> {
         if self.contents.active_hash == Some(*hash) {
             return Ok(());
@@ -130,7 +132,7 @@ impl Store {
         self.change(|contents| _ = contents.documents.remove(hash))
     }
 
-    /// Records the document in effect and drops earlier documents.
+    /// Marks the document with the given hash as the active one, and removes the older documents.
     pub(super) fn activate(&mut self, hash: Hash) -> io::Result<()> {
         self.change(|contents| {
             contents.active_hash = Some(hash);

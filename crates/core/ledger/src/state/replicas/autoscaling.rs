@@ -11,7 +11,7 @@ const TARGET_UTILIZATION: u64 = 800;
 /// window of ledger time and not a timeout.
 const RECENT_USE_US: u64 = 2_000_000;
 
-/// The number of quarter hours before a booking starts at which a replica is requested.
+/// How far ahead of a team's capacity booking the autoscaler is asked for a replica, in quarter hours.
 const LOOKAHEAD_QUARTERS: u64 = 1;
 
 impl ReplicaSet {

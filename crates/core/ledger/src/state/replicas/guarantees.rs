@@ -8,7 +8,7 @@ use crate::entry::{Guarantee, Outcome};
 use crate::model::Scope;
 use std::collections::BTreeMap;
 
-/// The maximum number of shares and bookings per model.
+/// The maximum number of team capacity guarantees per model, counting both permanent shares and time-limited bookings.
 pub const GUARANTEES_MAX: usize = 256;
 
 impl ReplicaSet {
@@ -21,8 +21,9 @@ impl ReplicaSet {
         parts
     }
 
-    /// Returns the highest percentage available to `wanted` for its entire duration from quarter hour `now` on, and the
-    /// quarter hour that imposes this limit.
+    /// Returns `(percent, quarter)`. `percent` is the largest part of the model's capacity that can be guaranteed for
+    /// the whole period of `wanted`, starting no earlier than quarter hour `now`. `quarter` is the quarter hour in
+    /// which the least capacity is free.
     pub fn available_percent(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
         let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
         let first = wanted.from_quarter.max(now);
@@ -44,8 +45,8 @@ impl ReplicaSet {
             .count() as u64
     }
 
-    /// Adds or replaces a guarantee if enough capacity is available (L12). A guarantee of 0 percent removes the
-    /// existing guarantee.
+    /// Adds or replaces a team's capacity guarantee, unless the model's guarantees would then exceed 100% (invariant
+    /// L12). A guarantee of 0 percent removes the existing guarantee.
     pub(super) fn set_guarantee(&mut self, wanted: Guarantee, now: u64) -> Outcome {
         self.guarantees.retain(|known| known.until_quarter > now);
         let known = self.guarantees.iter().position(|known| is_same(known, &wanted));

@@ -16,9 +16,11 @@ const PER_PROMPT_MAX: usize = 32;
 /// The prompt prefixes that a replica has processed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Prefixes {
-    /// The total number of new tokens that the replica has received.
+    /// The total number of tokens added to the replica's KV cache so far. It serves as a clock for estimating which
+    /// prefixes have been evicted.
     written: u64,
-    /// The value of `written` when each prefix was last used, by prefix hash.
+    /// For each prefix hash, the total number of tokens that had been added to the KV cache (`written`) when the prefix
+    /// was last used.
     asked: BTreeMap<u64, u64>,
 }
 

@@ -10,13 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The initial slot count for an engine that does not report its concurrency limit.
+/// The number of concurrent requests initially allowed on an inference engine that does not report its concurrency
+/// limit.
 const INITIAL_SLOTS: u64 = 32;
 
-/// The number of requests that can wait in an engine's internal queue before its slot count is reduced.
+/// The number of requests that can wait in an inference engine's internal queue before the gateway lowers the replica's
+/// concurrency limit.
 const ENGINE_QUEUE_MAX: u64 = 2;
 
-/// The KV cache memory to keep free for output until the next request completes, as a number of typical responses.
+/// The KV cache memory to keep free so that running requests can keep generating output until one of them completes, as
+/// a multiple of a typical response's length.
 ///
 /// It is unknown which request will complete next. Regardless of their number, the running requests together generate
 /// one typical response between two completions on average. They generate this many responses before one in e^5
@@ -27,7 +30,8 @@ const HEADROOM_RESPONSES: u64 = 5;
 /// cache memory, and is not a timeout.
 const ARRIVAL_US: u64 = 20_000;
 
-/// The cap on a replica's `lead`, which prevents a permanently slower replica from attracting every new conversation.
+/// The cap on `lead`, the number of tokens by which a replica is ahead of the least-used replica. Without a cap, a
+/// permanently slower replica would fall ever further behind and attract every new conversation.
 const LEAD_TOKENS_MAX: u64 = 262_144;
 
 /// The status of a replica, which determines whether it receives requests.
@@ -72,16 +76,17 @@ pub struct ReplicaRow {
     /// The number of requests that have completed on the replica.
     pub ended: u64,
     pub(crate) placements: BTreeMap<RequestKey, Placement>,
-    /// The number of new tokens that this replica has received in excess of the replica with the fewest.
+    /// How many more uncached tokens this replica has been assigned than the least-used ready replica. Used to balance
+    /// load between replicas.
     pub(crate) lead: u64,
     pub(crate) prefixes: Prefixes,
-    /// The total KV cache memory of all placements, in tokens.
+    /// The KV cache memory used or reserved by all requests that the ledger has placed on this replica, in tokens.
     held_tokens: u64,
-    /// The requests that the engine reports in addition to the placements, which come from other clients and from dead
-    /// nodes. `other_tokens` is the corresponding KV cache memory.
+    /// The number of requests on the engine that the ledger does not track, which come from other clients or from dead
+    /// nodes. `other_tokens` is the KV cache memory that they use.
     other_requests: u64,
     other_tokens: u64,
-    /// Whether all slots were occupied at some point since the last reading.
+    /// Whether the replica has reached its concurrency limit at any point since the engine's metrics were last read.
     was_full: bool,
 }
 
@@ -129,7 +134,8 @@ impl ReplicaCapacity {
         (self.placed, self.running, self.held_tokens) = (self.placed - 1, self.running - 1, self.held_tokens - tokens);
     }
 
-    /// Returns the utilization in thousandths of the slots or the KV cache memory, whichever is higher.
+    /// Returns the replica's utilization in thousandths: the used fraction of its concurrency slots or of its KV cache
+    /// memory, whichever is higher.
     pub(crate) fn utilization_per_mille(&self) -> u64 {
         let memory_usage = self.kv_tokens.map_or(0, |kv_tokens| (self.held_tokens * 1_000).div_ceil(kv_tokens.max(1)));
         (self.running * 1_000).div_ceil(self.slots.max(1)).max(memory_usage)
@@ -256,8 +262,8 @@ impl ReplicaRow {
         }
     }
 
-    /// Adjusts the holds of the requests that the engine was running to their reported memory usage plus their expected
-    /// growth. Other requests keep their reservations.
+    /// Updates the KV cache memory reserved for each running request, based on the engine's reported total usage
+    /// (`used`) plus the expected growth. Requests that the engine had not started keep their original reservations.
     fn adjust_holds(
         &mut self,
         used: u64,

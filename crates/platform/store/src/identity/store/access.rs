@@ -8,13 +8,15 @@ use crate::identity::key::{Key, hashed_origin};
 use ledger::model::{Priority, ScopeKind};
 use std::collections::HashSet;
 
-/// The number of revoked keys that a new key inherits usage from: twice the largest number of keys that a member can have.
+/// The maximum number of a user's revoked keys whose usage is carried over to a new key. It is twice the largest number
+/// of keys that a team member can have.
 const REVOKED_KEYS_MAX: u64 = 2_000;
-/// The number of keys that one query of a scan reads.
+/// The number of API keys that each query reads when all keys are scanned.
 const SCAN_PAGE: u64 = 1_000;
 
 const IS_ADMIN: &str = "u.role IN ('root_admin', 'gateway_admin') AND u.disabled_at IS NULL";
-/// The teams of the user `u`.
+/// A SQL subquery for the IDs of all teams of the user row aliased as `u`: the primary team, any additional teams, and
+/// the teams of the user's unrevoked keys.
 const USER_TEAMS_SQL: &str = "SELECT u.team_id UNION SELECT team_id FROM more_teams WHERE user_id = u.id \
                              UNION SELECT team_id FROM api_keys WHERE user_id = u.id AND revoked_at IS NULL";
 

@@ -7,13 +7,15 @@ use crate::db::sql::{Row, sql};
 use crate::identity::admin_settings::{AdminSettings, Restrictions, SUSPENDED};
 use crate::identity::scopes::Role;
 
-/// Reads the settings from a row with the column `admin_settings`.
+/// Reads the admin-imposed restrictions of a key or user from the row's `admin_settings` column. `suspended_column` is
+/// the name of the column that holds the suspension time.
 pub(super) fn read(row: &Row, suspended_column: &str) -> Result<AdminSettings, StoreError> {
     let is_suspended = row.optional_unsigned(suspended_column)?.is_some();
     AdminSettings::decode(row.optional_text("admin_settings")?.as_deref(), is_suspended)
 }
 
-/// Returns the settings of a new key or user.
+/// Returns the `AdminSettings` for a new key or user. If `actor` is an admin, the restrictions in `new` are recorded as
+/// admin-imposed.
 pub(super) fn initial(new: &Restrictions, actor: &Actor) -> AdminSettings {
     let mut settings = AdminSettings::default();
     settings.record(new, |_| actor.is_admin());
@@ -30,7 +32,8 @@ pub(super) struct Update<'a> {
 }
 
 impl Update<'_> {
-    /// Returns the settings after the change, or rejects a lead's change that loosens them.
+    /// Returns the admin-imposed restrictions to store after this update. `is_set` returns whether the update sets the
+    /// named restriction. Fails if a team lead tries to loosen an admin-imposed restriction.
     pub(super) async fn apply(
         self,
         tx: &mut DbTransaction,
@@ -54,7 +57,8 @@ impl Update<'_> {
     }
 }
 
-/// Rejects moving a key away from a user who was removed. For a lead, also from a user whom an admin has restricted.
+/// Checks that an API key may be reassigned away from `user`. Fails if the user was removed, or if `actor` is a team
+/// lead and an admin has set restrictions on the user.
 pub(super) async fn check_key_leaves_user(
     tx: &mut DbTransaction,
     user: [u8; 16],

@@ -17,7 +17,7 @@ use std::fmt;
 pub struct Actor {
     /// The name in the audit log.
     name: String,
-    /// The role that the actor uses. The gateway's own changes have none.
+    /// The role with which the actor makes the change. `None` for changes that the gateway makes itself.
     role: Option<Role>,
 }
 
@@ -32,12 +32,13 @@ impl Actor {
         Self { name: "node".to_owned(), role: None }
     }
 
-    /// Returns an actor for a change that the gateway makes because of a key's request or a sign-in.
+    /// Returns an actor without a role, shown as `name (key_prefix)` in the audit log. It is used for automatic changes
+    /// that are triggered by an API request or a sign-in.
     pub fn user(name: &str, key_prefix: &str) -> Self {
         Self { name: format!("{name} ({key_prefix})"), role: None }
     }
 
-    /// Returns the actor with the role that it uses.
+    /// Returns this actor with its role set to `role`.
     #[must_use]
     pub fn with_role(self, role: Role) -> Self {
         Self { role: Some(role), ..self }
@@ -55,7 +56,8 @@ impl Actor {
         self.role == Some(Role::TeamLead)
     }
 
-    /// Returns the role that is stored as the origin of the actor's changes.
+    /// Returns the role to store as the creator of this actor's changes. An actor without a role counts as
+    /// `GatewayUser`.
     pub(super) fn stored_role(&self) -> Role {
         self.role.unwrap_or(Role::GatewayUser)
     }
@@ -95,8 +97,8 @@ pub(super) struct Target<'a> {
     pub(super) name: &'a str,
 }
 
-/// Adds the previous values of the changed fields to an event's details. The values have the form that the same route
-/// accepts to undo the change.
+/// Returns the audit details `new` with an added `before` object that holds the `old` values of the changed fields.
+/// Submitting `before` to the same admin route undoes the change.
 pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
     let other = |old: &Value, new: &Value| -> Map<String, Value> {
         let fields = old.as_object().into_iter().flatten().filter(|(name, previous)| new[*name] != **previous);
@@ -155,7 +157,7 @@ async fn insert(
     Ok(())
 }
 
-/// A change that was made outside the database, in the ledger or the cluster.
+/// An audit log entry for a change that was made to the ledger or the cluster rather than to the database.
 #[derive(Clone, Debug)]
 pub struct ExternalChange {
     /// The actor that made the change.

@@ -48,8 +48,8 @@ impl Store {
     }
 }
 
-/// Renames a user or a key in the audit events in which it is the target or the actor. Returns all names and email
-/// addresses that it has ever had.
+/// Replaces the name of a user or key with `replacement` in all audit events in which it is the target or the actor.
+/// Returns all names and email addresses that the user or key has ever had.
 async fn rename_in_audit(
     tx: &mut DbTransaction,
     kind: &str,
@@ -93,7 +93,8 @@ async fn rename_in_audit(
     Ok(names)
 }
 
-/// Replaces tags that equal the user's email address on any request, or the user's name on the user's own requests.
+/// Anonymizes the tags in usage records that match one of a user's `names`. An email address is replaced in all
+/// records, and any other name only in the user's own records.
 async fn rename_tags(
     tx: &mut DbTransaction,
     user: [u8; 16],

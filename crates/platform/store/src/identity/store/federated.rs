@@ -18,18 +18,20 @@ use ledger::model::{Priority, Scope, ScopeKind};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// The result of applying claims to a user.
+/// The result of updating a user from the claims of an identity provider's token. The `[u8; 16]` is the user's ID.
 pub(super) enum ClaimsOutcome {
     /// The user now matches the claims.
     Current([u8; 16]),
     /// The claims are older than the user's last change, so the user is unchanged.
     Outdated([u8; 16]),
-    /// The claims name no known team. The user has lost any role, which must be committed before the sign-in is rejected.
+    /// The claims list no team that exists on the gateway. The user was demoted to `GatewayUser`, so the caller must
+    /// commit the transaction before it rejects the sign-in.
     NoTeam,
 }
 
 impl Store {
-    /// Creates or updates the key that represents a subject's tokens. Returns whether the key or its user can have changed.
+    /// Creates or updates the internal API key that stands for all JWTs of the subject in `claims`. Returns `false` if
+    /// nothing was written, and `true` if the key or its user may have changed.
     pub(in crate::identity) async fn sync_claims(&self, claims: &FederatedIdentity) -> Result<bool, StoreError> {
         match self.try_sync_claims(claims).await {
             // Another node made the change first, so retry.
@@ -96,7 +98,8 @@ impl Store {
     }
 }
 
-/// The owner of a subject's tokens: a user, or the team of a program.
+/// The owner of the API key that stands for a JWT subject. It is a user if the subject is a person, or a team if the
+/// subject is a service account.
 #[derive(Clone, Copy, Default)]
 struct TokenHolder {
     user: Option<[u8; 16]>,
@@ -115,7 +118,8 @@ fn has_same_claims(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreE
     Ok(key.optional_text("origin_said")?.is_some_and(|stored_claims| stored_claims == claims.serialize_claims()))
 }
 
-/// Returns whether a token is older than the claims that its key reflects, or repeats them.
+/// Returns whether a token's claims can be ignored, because they are older than or identical to the claims already
+/// applied to the subject's `key`. Always returns `false` for a disabled key.
 fn has_nothing_new(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreError> {
     Ok(is_enabled(key)?
         && match claims.compare_time(key.optional_unsigned("claims_after")?.unwrap_or(0)) {
@@ -125,7 +129,8 @@ fn has_nothing_new(key: &Row, claims: &FederatedIdentity) -> Result<bool, StoreE
         })
 }
 
-/// Creates or updates the key for a subject's tokens.
+/// Writes the internal API key that stands for all JWTs of the subject in `claims`. Updates the key's row if it is
+/// given in `known`, and creates the key otherwise.
 async fn store_token_key(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -175,7 +180,8 @@ async fn store_token_key(
     Ok(())
 }
 
-/// Returns the delegation of a key for sign-ins or tokens. Its priority follows the team unless a claim grants one.
+/// Returns `current` adjusted for an API key that backs an SSO sign-in or a JWT. The key inherits its priority from its
+/// team, unless the identity provider granted a `claimed_priority`.
 pub(super) fn sign_in_delegation(current: Delegation, claimed_priority: Option<Priority>) -> Delegation {
     let fallback_priority = claimed_priority.is_none().then_some(Tier::Standard.priority());
     Delegation { creator: current.creator.or(Some(Role::GatewayUser)), fallback_priority, ..current }
@@ -217,7 +223,8 @@ pub(super) async fn teams(
     Ok(found)
 }
 
-/// Finds, links or creates the user for these claims, and applies their role and teams.
+/// Finds or creates the user for an identity provider's claims, linking an existing user to the subject if needed. Then
+/// updates the user's role and teams to match the claims.
 pub(super) async fn resolve_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -305,7 +312,7 @@ async fn create_user(
     Ok(id)
 }
 
-/// Stores the time of the claims, so that older tokens change nothing.
+/// Stores the issue time of `claims` on the user, so that the claims of tokens issued earlier are ignored from now on.
 async fn advance_claims(tx: &mut DbTransaction, user: [u8; 16], claims: &FederatedIdentity) -> Result<(), StoreError> {
     let advance = sql("UPDATE users SET claims_after = $2 WHERE id = $1 AND coalesce(claims_after, 0) < $2");
     tx.run(advance.bind(user).bind(claims.issued_at_s.unwrap_or(0))).await?;
@@ -326,7 +333,8 @@ async fn set_teams(tx: &mut DbTransaction, user: [u8; 16], teams: &[[u8; 16]]) -
     Ok(())
 }
 
-/// Returns the member key settings of the given team, or otherwise of the user's team.
+/// Returns a team's default settings for its members' API keys. Uses `team` if it is given, and otherwise the team of
+/// `user`.
 pub(super) async fn member_settings(
     tx: &mut DbTransaction,
     user: Option<[u8; 16]>,

@@ -9,7 +9,7 @@ use crate::db::sql::sql;
 use base::clock::wall_us;
 use sha2::{Digest, Sha256};
 
-/// The time for which a result is kept.
+/// The time for which the result of an idempotent request is kept for retries.
 const RETENTION_US: u64 = 24 * 3_600 * 1_000_000;
 
 /// The identity of an idempotent request, as hashes of its idempotency key and its content.
@@ -20,7 +20,8 @@ pub struct IdempotentRequest {
 }
 
 impl IdempotentRequest {
-    /// Identifies a caller's request under an idempotency key that the caller chose.
+    /// Creates the identity of a request from the caller's name, the idempotency key that the caller sent, and the
+    /// request content. Keys of different callers never collide.
     pub fn new(caller: &str, key: &str, request: &[u8]) -> Self {
         let mut of_key = Sha256::new();
         of_key.update(caller.as_bytes());
@@ -31,7 +32,8 @@ impl IdempotentRequest {
 }
 
 impl Store {
-    /// Returns the stored result of the request, which is the ID of the created object.
+    /// Returns the stored result of an earlier request with the same idempotency key, which is the ID of the object
+    /// that it created. Returns `None` if there was no such request.
     ///
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request.
@@ -55,8 +57,8 @@ impl Store {
 const CLAIMED: u64 = 202;
 
 impl Store {
-    /// Claims a request before it makes a change outside the database. Returns true if the request has already been
-    /// completed.
+    /// Reserves the idempotency key of a request that is about to make a change outside the database. Returns `true` if
+    /// the request has already been completed and must not run again.
     ///
     /// # Errors
     /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request, or for a request with
@@ -74,22 +76,22 @@ impl Store {
         Ok(false)
     }
 
-    /// Marks a claimed request as completed.
+    /// Marks a request whose idempotency key was reserved with `claim` as completed.
     pub(in crate::identity) async fn confirm(&self, request: &IdempotentRequest) -> Result<(), StoreError> {
         let update = sql("UPDATE idempotency SET status = 200, answer = 'done' WHERE key_hash = $1");
         self.database.run(update.bind(request.key)).await?;
         Ok(())
     }
 
-    /// Releases the claim on a request that had no effect.
+    /// Releases the idempotency key of a request that had no effect, so that the request can be retried.
     pub(in crate::identity) async fn unclaim(&self, request: &IdempotentRequest) -> Result<(), StoreError> {
         self.database.run(sql("DELETE FROM idempotency WHERE key_hash = $1").bind(request.key)).await?;
         Ok(())
     }
 }
 
-/// Records the ID of the created object in the transaction that creates it. If two requests race, the second waits for
-/// the first and then fails on the duplicate row.
+/// Stores `created_id` as the result of an idempotent request, in the transaction that creates the object. If two
+/// requests with the same idempotency key race, the second waits for the first and then fails with a conflict.
 pub(super) async fn record_result(
     tx: &mut DbTransaction,
     request: Option<&IdempotentRequest>,

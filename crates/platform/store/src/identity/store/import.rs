@@ -33,34 +33,36 @@ pub struct ImportedOwner {
     pub is_new: bool,
     /// The settings to apply.
     pub change: OwnerChange,
-    /// The source of the entry.
+    /// The external system that the user or team comes from, and the values that were imported.
     pub source: Option<Source>,
 }
 
 /// A key to create or update in an import.
 #[derive(Clone, Debug)]
 pub struct ImportedKey {
-    /// The key's ID. It is also set for a new key.
+    /// The key's ID. For a new key, this is the ID that it will be created with.
     pub id: [u8; 16],
     /// The hash of the secret and the display prefix. They are set only for a new key.
     pub secret: Option<(KeyHash, String)>,
     /// The settings to apply. They also determine the expiration time of a new key.
     pub change: KeyChange,
-    /// The key's earlier secrets with their expiration times.
+    /// The hashes of the key's secrets from before a rotation, each with the time at which it expires.
     pub earlier_secrets: Vec<(KeyHash, u64)>,
-    /// The source of the entry.
+    /// The external system that the key comes from, and the values that were imported.
     pub source: Option<Source>,
 }
 
 impl Store {
-    /// Returns the external spend that has already been counted against a quota, as its period and amount.
+    /// Returns the spend from outside this gateway that has already been counted against the quota of `scope`, as
+    /// `(period, amount in nano-USD)`.
     pub(in crate::identity) async fn external_spend(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         let query = sql("SELECT period, nano_usd FROM spent_elsewhere WHERE scope = $1").bind(scope);
         let row = self.database.fetch_optional(query).await?;
         row.map(|row| Ok((row.text("period")?, row.unsigned("nano_usd")?))).transpose()
     }
 
-    /// Records the external spend that has been counted against a quota.
+    /// Records how much spend from outside this gateway has been counted against the quota of `scope` in `period`.
+    /// Replaces any earlier record for `scope`.
     pub(in crate::identity) async fn record_external_spend(
         &self,
         scope: &str,
@@ -74,8 +76,8 @@ impl Store {
         Ok(())
     }
 
-    /// Creates or updates all entries, if `should_commit` is set and no entry is rejected. Returns the errors of the
-    /// rejected entries with their indexes.
+    /// Creates or updates all entries in one transaction, which is committed only if `should_commit` is set and no
+    /// entry is rejected. Returns the index and the error of each rejected entry.
     pub(in crate::identity) async fn import(
         &self,
         all: &[ImportEntry],

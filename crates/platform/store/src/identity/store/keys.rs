@@ -44,7 +44,8 @@ impl Store {
         Ok(hashes.iter().map(|hash| found.get(hash).cloned()).collect())
     }
 
-    /// Returns the keys for which these hashes are earlier secrets, older than the latest two.
+    /// Looks up hashes among rotated-out secrets that are older than a key's current and previous secret. Returns each
+    /// matching hash with its key.
     async fn find_earlier(&self, hashes: &[&KeyHash]) -> Result<Vec<(KeyHash, KeyMatch)>, StoreError> {
         let text = "SELECT key_hash, key_id, ends_at FROM earlier_secrets WHERE key_hash IN ({})";
         let earlier = self.fetch_all(sql_with_list(text, hashes.iter().map(|hash| hash.0))).await?;
@@ -127,7 +128,8 @@ impl Store {
         self.fetch_all(query).await?.iter().map(rows::key).collect()
     }
 
-    /// Returns one page of active keys for the snapshot, ordered by hash.
+    /// Returns up to `limit` active keys whose hashes sort after `after`, for the key snapshot. Each item holds the
+    /// key's hash, its record and, if the key was rotated, the hash and expiration time of its previous secret.
     pub(in crate::identity) async fn active_keys(
         &self,
         after: Option<&KeyHash>,
@@ -228,8 +230,8 @@ impl Store {
         Ok((self.get(&KeyRef::Id(id)).await?, secret, hashes))
     }
 
-    /// Returns a key, including its expiration time, and the hashes of its secrets. They are revoked in the ledger
-    /// before the row is revoked.
+    /// Returns a key, including its expiration time, and the hashes of its current and previous secret. To revoke the
+    /// key, the caller revokes these hashes in the ledger first and then updates the database row.
     pub(in crate::identity) async fn secrets(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
         let row = single_row(self.fetch_all(key_query(which)).await?)?;
         let (hash, previous) = rows::hashes(&row)?;
@@ -248,7 +250,8 @@ impl Store {
         self.get(&KeyRef::Id(id)).await
     }
 
-    /// Returns the current limits of a tenant.
+    /// Returns the current limits of a key, user or team. Returns `None` if it does not exist or if `tenant` is a
+    /// session.
     pub(in crate::identity) async fn tenant_limits(&self, tenant: Scope) -> Result<Option<TenantLimits>, StoreError> {
         match tenant.kind {
             ScopeKind::Key => match self.get(&KeyRef::Id(tenant.id)).await {
@@ -375,7 +378,8 @@ pub(super) async fn update_key(
     Ok((id, [Some(hashes.0), hashes.1].into_iter().flatten().collect()))
 }
 
-/// Binds a key's allow-list, admin settings and delegation.
+/// Binds a key's IP allow-list, its admin settings and the five fields of its `Delegation` as the next parameters of
+/// `query`.
 fn bind_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
     let Delegation { creator, role_limit, team_fixed, models_bounded, fallback_priority } = key.delegation;
     query
@@ -388,7 +392,8 @@ fn bind_access(query: Query, key: &NewKey, settings: &AdminSettings) -> Query {
         .bind(fallback_priority.map(|priority| u64::from(priority.0)))
 }
 
-/// Replaces the hash by which a key is found, with no overlap, and audits it under this action.
+/// Replaces the lookup hash of the key `id`, without a grace period for the old hash, and writes an audit event with
+/// `action`.
 pub(super) async fn replace_hash(
     tx: &mut DbTransaction,
     id: [u8; 16],

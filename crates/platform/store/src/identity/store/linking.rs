@@ -19,9 +19,9 @@ pub(super) struct KnownUser {
     pub(super) id: [u8; 16],
     pub(super) role: Role,
     pub(super) team: Option<[u8; 16]>,
-    /// Tokens that were issued before this time, in seconds, change nothing.
+    /// A Unix time in seconds. The claims of tokens that were issued before this time do not update the user.
     pub(super) claims_after: u64,
-    /// Whether this sign-in has created the link.
+    /// Whether the current sign-in has just linked the identity provider's subject to this user.
     pub(super) is_newly_linked: bool,
     is_removed: bool,
 }
@@ -39,7 +39,8 @@ impl KnownUser {
     }
 }
 
-/// Returns the user that the subject is linked to, even a removed one, and locks its row.
+/// Returns the user that is linked to the identity provider's subject in `claims`, and locks the user's row. Removed
+/// users are returned too.
 pub(super) async fn linked_user(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -66,7 +67,8 @@ pub(super) async fn linked_user(
     Ok(None)
 }
 
-/// Returns the existing user for a sign-in, linking it by email address if that is allowed. `None` means that a new user can be created.
+/// Returns the existing user for an SSO sign-in. If the subject has no linked user yet, links the user with the same
+/// email address when that is allowed. Returns `None` if the caller should create a new user.
 pub(super) async fn find_or_link(
     tx: &mut DbTransaction,
     claims: &FederatedIdentity,
@@ -123,8 +125,8 @@ pub(super) async fn find_or_link(
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
-/// Stores the link. If the subject was linked to a removed user, the link moves to the user that an admin created as a
-/// replacement.
+/// Links the identity provider's subject in `claims` to `user`, and unlinks it from any other user. This moves the link
+/// from a removed user to the replacement that an admin created.
 pub(super) async fn bind_subject(
     tx: &mut DbTransaction,
     user: [u8; 16],
@@ -140,7 +142,8 @@ pub(super) async fn bind_subject(
     Ok(())
 }
 
-/// Freezes the role and team of keys that existed before the link, because the user who signs in did not create them.
+/// Pins the team and caps the role of the API keys that a user had before being linked to an SSO account. The person
+/// who signs in did not create these keys, so the keys must not gain that person's rights.
 ///
 /// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
 async fn freeze_keys(
@@ -164,7 +167,8 @@ async fn freeze_keys(
     outbox::raise_version(tx, Scope { kind: ScopeKind::User, id: user.id }).await
 }
 
-/// Revokes a sign-in or token key and frees its hash, so that the same subject can get a new key.
+/// Revokes an API key that backs SSO sign-ins or JWTs, and replaces its hash with a random one, so that the same
+/// subject can get a new key.
 pub(super) async fn retire_key(tx: &mut DbTransaction, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
     replace_hash(tx, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
     let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
@@ -180,7 +184,8 @@ impl Store {
         self.fetch_all(sql(SIGN_IN_KEYS).bind(user)).await?.iter().map(|row| Ok(row.bytes("id")?)).collect()
     }
 
-    /// Removes a user's link, and returns the hashes that caches must drop.
+    /// Unlinks a user from their SSO account and revokes their sign-in and token keys. Returns the hashes of these
+    /// keys, which the caller must evict from the caches.
     pub(in crate::identity) async fn unlink(&self, user: &Owner, actor: &Actor) -> Result<Vec<KeyHash>, StoreError> {
         let id = user.scope.id;
         let mut tx = self.begin().await?;

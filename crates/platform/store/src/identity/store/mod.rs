@@ -53,7 +53,8 @@ type PageCursor = (u64, [u8; 16]);
 /// databases from using an index.
 const FIRST_CURSOR: PageCursor = (0, [0; 16]);
 
-/// Returns the SQL condition that a name contains `part`, and its two values, starting at parameter 4.
+/// Returns a SQL condition that matches names containing `part`, and the values to bind to its parameters `$4` and
+/// `$5`.
 ///
 /// The match ignores case as far as the database supports it. The condition is empty if `part` is empty, so that an
 /// index can be used.
@@ -86,8 +87,8 @@ impl ListPage {
     }
 }
 
-/// Returns the SQL condition that `column` equals a team or user ID, if an ID is given, and appends the ID to `values`.
-/// Three parameters precede those in `values`.
+/// Returns the SQL condition `AND column = $n` for a team or user ID and appends the ID to `values`, whose parameters
+/// are numbered from `$4`. Returns an empty string if `id` is `None`.
 fn owner_filter(column: &str, id: Option<[u8; 16]>, values: &mut Vec<Value>) -> String {
     let Some(id) = id else { return String::new() };
     values.push(Value::from(id));
@@ -113,7 +114,7 @@ pub enum StoreError {
         /// The message that describes the conflict.
         problem: String,
     },
-    /// Another request has changed the object in the meantime.
+    /// The update was not saved, because another request changed the object after the caller read its version.
     #[error(
         "Your change was not saved, because another request changed this record first. Review the current settings \
          (version {now}) and try again."
@@ -176,7 +177,8 @@ impl StoreError {
         Self::Conflict { field, problem }
     }
 
-    /// Converts the error from writing a key, user or team, and names the object if it is a duplicate.
+    /// Converts a database error from writing a key, user or team. A unique constraint violation becomes a `Conflict`
+    /// whose message identifies the object.
     fn for_write(error: sqlx::Error, kind: ScopeKind, name: &str) -> Self {
         match duplicate_field(&error) {
             Some(field) => Self::duplicate(field, kind, name),
@@ -235,7 +237,8 @@ impl Store {
     }
 }
 
-/// Returns the cursor after which a page starts. `created_at_sql` is the query for an item's creation time.
+/// Returns the pagination cursor for the page that follows the item with the ID `after`, or for the first page if
+/// `after` is `None`. `created_at_sql` must select an item's creation time by ID.
 async fn page_cursor(
     store: &Store,
     created_at_sql: &'static str,

@@ -13,7 +13,7 @@ use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
 
-/// The owner of a per-model quota scope.
+/// The key, user or team that a per-model quota belongs to, with the models that the quota covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelQuotaOwner {
     /// The key, user or team that owns the quotas.
@@ -63,7 +63,8 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
+    /// Finds the key, user or team whose per-model quotas are counted under `quota_scope`. Returns `None` if the quotas
+    /// no longer exist.
     pub(in crate::identity) async fn model_quota_owner(
         &self,
         quota_scope: Scope,
@@ -85,7 +86,8 @@ impl Store {
     }
 }
 
-/// Records an admin's quotas for a group of models, and rejects a lead's change that loosens them.
+/// Records which of the quotas for `models` an admin set, so that team leads cannot loosen them later. Fails if `actor`
+/// is a team lead and the change from `old` to `new` loosens such a quota.
 async fn record_origin(
     tx: &mut DbTransaction,
     owner: Scope,

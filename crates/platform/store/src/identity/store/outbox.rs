@@ -9,7 +9,7 @@ use crate::identity::secret::KeyHash;
 use base::clock::cluster_wall_us;
 use ledger::model::{Scope, ScopeKind};
 
-/// The maximum number of rows of each kind that the leader reads in one batch.
+/// The maximum number of revocations, and also of limit changes, that the leader reads from the outbox in one batch.
 const BATCH_SIZE: u64 = 200;
 
 /// A change that is waiting to be delivered to the ledger.
@@ -77,7 +77,8 @@ pub(super) async fn schedule_revocation(
 }
 
 impl Store {
-    /// Returns the entries that are due, oldest first, with revocations before limit changes.
+    /// Returns the next batch of outbox entries that are due for delivery to the ledger. Revocations come before limit
+    /// changes, and each group is ordered oldest first.
     pub(in crate::identity) async fn outbox(&self) -> Result<Vec<OutboxRow>, StoreError> {
         // Each subquery follows an index, so it does not scan the potentially many entries that are due later.
         let query = sql("SELECT * FROM (SELECT id, kind, scope_kind, scope_id, key_hash FROM outbox \

@@ -70,8 +70,9 @@ impl Store {
         self.owner(new.kind, &OwnerRef::Id(id)).await
     }
 
-    /// Creates all of these users if `should_commit` is set and none of them is rejected. Returns the errors of the
-    /// rejected users with their numbers.
+    /// Creates users in one transaction, which is committed only if `should_commit` is set and no user is rejected.
+    /// Each user in `new` is paired with its position in the input. Returns the position and the error of each rejected
+    /// user.
     pub(in crate::identity) async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
@@ -102,7 +103,7 @@ impl Store {
         Ok(rejected)
     }
 
-    /// Returns the teams to which a user can bill requests, starting with the user's current team.
+    /// Returns the ID and name of each team to which a user can bill requests, starting with the user's current team.
     pub(in crate::identity) async fn user_teams(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
         let query = sql(
             "SELECT t.id, t.name FROM teams AS t JOIN users AS u ON u.id = $1 WHERE t.disabled_at IS NULL AND (t.id = u.team_id \
@@ -253,7 +254,8 @@ pub(super) async fn update(
     Ok(old.scope.id)
 }
 
-/// Stores who set a user's restrictions and email address, and keeps older tokens from undoing an admin's change of role or team.
+/// Records who set a user's restrictions and email address in this update. If an admin changed the role or team, also
+/// stores the current time, so that the claims of older SSO tokens cannot undo the change.
 async fn record_origin(
     tx: &mut DbTransaction,
     old: &Owner,
@@ -284,7 +286,8 @@ pub(super) async fn load_limits(tx: &mut DbTransaction, kind: ScopeKind, id: [u8
     Ok(rows::read_owner(kind, &single_row(tx.fetch_all(owner_query(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
 }
 
-/// Binds the user-specific or team-specific values after all other values.
+/// Binds the columns that only users have, or those that only teams have, as the next parameters of `query`. Bind the
+/// columns that both share first.
 fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     match new.kind {
         ScopeKind::Team => {
@@ -304,7 +307,8 @@ fn bind_owner_fields(query: Query, new: &NewOwner) -> Query {
     }
 }
 
-/// Returns the field whose value another user or team already has, if any.
+/// Returns `"name"` or `"email"` if a user or team other than `id` already uses that value of `new`. Returns `None` if
+/// there is no conflict.
 pub(super) async fn conflicting_field(
     tx: &mut DbTransaction,
     id: Option<[u8; 16]>,

@@ -8,11 +8,13 @@ use crate::identity::key::{NAME_CHARS_MAX, sanitize_name};
 use crate::identity::owners::{NewOwner, Owner};
 use ledger::model::{Scope, ScopeKind};
 
-/// The maximum number of characters of a key's name that are appended to an end user's name.
+/// The maximum number of characters of the API key's name in an end user's stored name, which has the form `NAME
+/// (KEY)`.
 const KEY_CHARS_MAX: usize = 16;
 
 impl Store {
-    /// Returns the end user with this name in a key's requests, and creates the user if necessary.
+    /// Returns the user record of the end user `name` who sends requests through the API key `key`, and creates the
+    /// record on first use.
     pub(in crate::identity) async fn ensure_end_user(
         &self,
         end_user: Scope,
@@ -50,8 +52,8 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns the team with this name or ID, if this user's key can bill it. A key with an assigned team can bill only
-    /// that team.
+    /// Returns the team `name_or_id` if requests with the API key `key` of `user` may be billed to it. A key that is
+    /// assigned to a team can bill only that team.
     pub(in crate::identity) async fn billing_team(
         &self,
         key: [u8; 16],

@@ -28,7 +28,7 @@ const COLUMNS: [&str; 7] = [
 /// A stored price.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPrice {
-    /// The model name or pool label.
+    /// The name of the model that the price applies to, or the label of a configured model pool.
     pub model: String,
     /// The model's price.
     pub price: Price,
@@ -38,11 +38,12 @@ pub struct StoredPrice {
     pub is_imported: bool,
 }
 
-/// The `provider` of the row that holds the [`ListPriceSetting`]. Backups and database moves copy it with the prices, and earlier releases
-/// ignore it.
+/// The value of the `provider` column that marks the row of the `prices` table in which the [`ListPriceSetting`] is
+/// stored. Keeping the setting in this table means that backups and database moves copy it, while earlier releases
+/// ignore the row.
 const LIST_PRICES: &str = "builtin";
 
-/// The setting of the built-in list prices.
+/// The setting that controls whether the gateway's built-in provider list prices are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListPriceSetting {
     /// Whether the list prices apply.
@@ -72,8 +73,9 @@ impl Store {
         self.replace_price(&new, None, false, actor).await.map(drop)
     }
 
-    /// Sets a manually entered price and records `before` for rollback. If `corrects` is set, the price also applies
-    /// retroactively to requests since its start time. Returns the ID of that correction.
+    /// Stores a manually entered price, and writes the previous price `before` to the audit log for rollback. If
+    /// `corrects` is set, also schedules a correction that reprices the requests since `new.valid_from`, and returns
+    /// the correction's ID.
     pub(in crate::identity) async fn replace_price(
         &self,
         new: &StoredPrice,
@@ -130,7 +132,8 @@ impl Store {
         commit(tx).await
     }
 
-    /// Returns whether the built-in list prices apply. Until an admin decides, they apply unless an earlier release created a key or a user.
+    /// Returns whether the built-in list prices are enabled. If no admin has set this explicitly, they are enabled for
+    /// new installations and disabled if an earlier release created a key or a user.
     pub(in crate::identity) async fn list_price_setting(&self) -> Result<ListPriceSetting, StoreError> {
         let decided = sql("SELECT terms FROM prices WHERE provider = $1").bind(LIST_PRICES);
         if let Some(row) = self.database.fetch_optional(decided).await? {
@@ -169,7 +172,8 @@ impl Store {
     }
 }
 
-/// Builds a statement that inserts or replaces this number of prices.
+/// Builds a SQL statement with placeholders for `prices` rows. It inserts each price, or replaces the price with the
+/// same model and start time.
 fn insert_query(prices: usize) -> Query {
     let placeholders = |price: usize| {
         let placeholders = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));

@@ -16,7 +16,8 @@ use base::clock::cluster_wall_us;
 use gateway_config::AllowedIps;
 use serde_json::Map;
 
-/// Groups of interdependent limits. A profile that sets one limit of a group controls the whole group.
+/// Groups of limits that depend on each other, such as a rate and its burst. If a profile sets one limit in a group, it
+/// also determines the other limits in that group.
 const LIMIT_GROUPS: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", "burst_tokens"]];
 
 /// A named set of limits.
@@ -24,13 +25,14 @@ const LIMIT_GROUPS: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", 
 pub struct Profile {
     /// The profile's name.
     pub name: String,
-    /// The limits that the profile sets. A value of 0 leaves that limit to the key, user or team.
+    /// The limits that the profile sets. A value of 0 means that the profile does not set the limit, so each key, user
+    /// or team keeps its own value.
     pub limits: Limits,
     /// The networks from which the profile's keys, users and teams can send requests.
     pub allowed_ips: AllowedIps,
     /// The profile's version, which increases with every update.
     pub version: u64,
-    /// The numbers of keys, users and teams that use the profile.
+    /// How many keys, users and teams use the profile, as `[keys, users, teams]`.
     pub use_counts: [u64; 3],
 }
 
@@ -150,8 +152,8 @@ impl Store {
     }
 }
 
-/// Returns the limits that result from an update in which the profile changes from `before` to `after`. The new profile
-/// determines the limits that it sets, and `requested` applies to all other limits.
+/// Computes the limits of a key, user or team after an update. `before` and `after` name its old and new profile.
+/// Limits that the new profile sets come from the profile, and the others are `current` with `requested` applied.
 pub(super) async fn apply_profile(
     tx: &mut DbTransaction,
     [before, after]: [Option<&str>; 2],
@@ -188,7 +190,8 @@ pub(super) async fn apply_profile(
     Ok(overlay_limits(if before == after { &current } else { &profile }, &profile, requested.apply_to(own)))
 }
 
-/// Returns whether a profile sets this limit.
+/// Returns whether `profile` sets the limit `row`, either directly or by setting another limit in the same
+/// `LIMIT_GROUPS` entry.
 fn sets(profile: &Limits, row: &LimitRow) -> bool {
     match LIMIT_GROUPS.iter().find(|names| names.contains(&row.name)) {
         None => row.get(profile) > 0,
@@ -196,7 +199,8 @@ fn sets(profile: &Limits, row: &LimitRow) -> bool {
     }
 }
 
-/// Returns `limits` with each limit that `by` sets replaced by its value in `from`.
+/// Copies selected limits from `from` into `limits` and returns the result. Only the limits that the profile `by` sets
+/// are copied.
 fn overlay_limits(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     let rows = || LIMITS.iter().filter(|row| sets(by, row));
     rows().for_each(|row| row.set(&mut limits, row.get(from)));
@@ -219,7 +223,8 @@ fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
     Ok((name, limits, row.unsigned("version")?))
 }
 
-/// Returns an error for `field` if the named profile does not exist. An empty name means no profile.
+/// Checks that the profile `name` exists, and otherwise returns a validation error for `field`. An empty name means no
+/// profile and is valid.
 pub(super) async fn exists(tx: &mut DbTransaction, field: &'static str, name: &str) -> Result<(), StoreError> {
     if name.is_empty() || find(tx, name).await?.is_some() {
         return Ok(());
@@ -242,7 +247,8 @@ pub(super) fn parse_limits(text: &str) -> Option<Limits> {
     Some(limits)
 }
 
-/// Copies the limits that a profile sets now, or set before, to all keys, users and teams that use the profile.
+/// Applies an update of the profile `name` to all keys, users and teams that use it. Every limit that either `old` or
+/// `new` sets is overwritten with its value in `new`.
 async fn propagate_limits(tx: &mut DbTransaction, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
     let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| sets(old, row) || sets(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();

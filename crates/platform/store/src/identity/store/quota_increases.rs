@@ -28,7 +28,8 @@ pub struct QuotaIncrease {
     ///
     /// Units: microseconds of the wall clock since the Unix epoch.
     pub ends_at: u64,
-    /// The quota's value including the increase, unless the quota has been changed since.
+    /// The value to which the quota was raised. On expiry, the increase is reverted only if the quota still has this
+    /// value.
     pub raised_to: u64,
 }
 
@@ -86,7 +87,7 @@ impl Store {
         commit(tx).await
     }
 
-    /// Reverts the expired increases and returns their number.
+    /// Reverts the temporary quota increases that have expired by `now`, and returns how many there were.
     pub(in crate::identity) async fn expire_increases(&self, now: u64, actor: &Actor) -> Result<usize, StoreError> {
         let due =
             sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits WHERE ends_at <= $1");

@@ -19,8 +19,8 @@ use ledger::model::{Priority, Scope, ScopeKind};
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;
 
-/// The number of soft quotas whose bits are in the original soft quota column. The remaining bits are in a separate
-/// column.
+/// The number of soft-quota flags that are stored as bits of the `soft_quotas` column. The remaining flags are in
+/// `EXTRA_SOFT_COLUMN`.
 pub(super) const BASE_SOFT_BITS: u64 = 4;
 pub(super) const EXTRA_SOFT_COLUMN: &str = "more_soft_quotas";
 
@@ -36,7 +36,8 @@ pub(in crate::identity) struct KeyMatch {
     pub(in crate::identity) revoked: bool,
 }
 
-/// Decodes a key's row for its current or previous secret. Returns `None` if the hash matches neither secret.
+/// Decodes a key's row if `hash` matches the key's current secret or its previous secret from before a rotation.
+/// Returns `None` if it matches neither.
 pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>, StoreError> {
     let matches_hash = |other: [u8; 32]| bool::from(other.ct_eq(&hash.0));
     if matches_hash(row.bytes("key_hash")?) {
@@ -48,7 +49,8 @@ pub(super) fn match_secret(row: &Row, hash: &KeyHash) -> Result<Option<KeyMatch>
     match_with_expiry(row, Some(row.optional_unsigned("previous_until")?.unwrap_or(1).max(1))).map(Some)
 }
 
-/// Decodes a key's row for a secret that expires at `ends_at` or with the key, whichever is earlier.
+/// Decodes a key's row into a `KeyMatch`. If `ends_at` (the expiration time of the matched secret) is earlier than the
+/// key's own expiration time, the record uses `ends_at`.
 pub(super) fn match_with_expiry(row: &Row, ends_at: Option<u64>) -> Result<KeyMatch, StoreError> {
     let mut record = effective_record(row)?;
     record.expires_at = record.expires_at.into_iter().chain(ends_at).min();
@@ -91,8 +93,8 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
     })
 }
 
-/// Decodes the record that lookups use. The key counts as expired while it is suspended or its user has not signed in
-/// for too long.
+/// Decodes a key's row into the record that authentication uses, including the restrictions of its team and profiles.
+/// The record counts as expired while the key is suspended or its user's last sign-in is too old.
 pub(super) fn effective_record(row: &Row) -> Result<Record, StoreError> {
     let mut record = record(row)?;
     let suspended_at = row.optional_unsigned("suspended_at")?;
@@ -139,7 +141,7 @@ pub(super) fn allowed_ips(row: &Row, column: &str) -> Result<AllowedIps, StoreEr
     AllowedIps::decode(&text).ok_or_else(|| StoreError::Corrupt(column.to_owned()))
 }
 
-/// Returns the allow-lists in these columns that are not empty.
+/// Reads an IP allow-list from each of `columns` and returns the lists that are not empty.
 fn allow_lists(row: &Row, columns: &[&str]) -> Result<Vec<AllowedIps>, StoreError> {
     let lists = columns.iter().map(|column| allowed_ips(row, column));
     lists.filter(|list| !list.as_ref().is_ok_and(AllowedIps::is_empty)).collect()

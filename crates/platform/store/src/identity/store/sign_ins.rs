@@ -20,9 +20,9 @@ use base::clock::cluster_wall_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
 
-/// The maximum number of unexpired secrets that a sign-in key has besides its latest two. Each can add one revocation
-/// to the Raft log when it signs out, and a sign-out must always succeed, so the limit is on creating them. Secrets
-/// that were signed out count until they expire.
+/// The maximum number of unexpired secrets that a sign-in key can have in addition to its two newest. Each sign-out
+/// adds a revocation to the Raft log and must always succeed, so log growth is bounded by limiting sign-ins instead. A
+/// signed-out secret counts toward the limit until it expires.
 const EARLIER_SECRETS_MAX: u64 = 998;
 
 /// The recipient of a sign-in secret.
@@ -30,12 +30,14 @@ const EARLIER_SECRETS_MAX: u64 = 998;
 enum Holder {
     /// The user, with all permissions of their role.
     User,
-    /// A program of the user, which can only call models.
+    /// A program that the user authorized through a device login. It can only call models.
     Program,
 }
 
 impl Store {
-    /// Creates or updates the user who signed in. Returns the user and a secret that expires at `ends_at`.
+    /// Completes an SSO sign-in by creating or updating the user from `claims`. Returns the user and a new secret that
+    /// expires at `ends_at`. If `counts_until` is set, the user's API keys stop working at that time unless the user
+    /// signs in again.
     pub(in crate::identity) async fn sign_in(
         &self,
         claims: &FederatedIdentity,
@@ -62,7 +64,8 @@ impl Store {
         Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user)).await?, secret))
     }
 
-    /// Authorizes the program that presents this device code to call models as the user until `ends_at`.
+    /// Approves the device login `code`. The program that presents this code can then get a secret to call models as
+    /// `user` until `ends_at`.
     pub(in crate::identity) async fn allow_device(
         &self,
         code: &str,
@@ -77,8 +80,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the secret for a device code and its expiration time, at most once. Returns `None` until a user has
-    /// authorized the device.
+    /// Redeems an approved device code for a new secret and its expiration time. Returns `None` if no user has approved
+    /// the code yet, or if it has already been redeemed.
     pub(in crate::identity) async fn device_secret(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
         // Any client can poll, so take no lock until there is a secret to return.
         if self
@@ -111,8 +114,9 @@ impl Store {
         Ok(Some(SignInSecret { user: row.bytes("user_id")?, actor, expires_at: row.unsigned("ends_at")? }))
     }
 
-    /// Cancels the device logins that a sign-in approved, and returns the hashes of their secrets. A program's secret expires at the same
-    /// microsecond as the sign-in that approved it.
+    /// Cancels the pending device logins that were approved from one sign-in of `user`, and returns the hashes of the
+    /// secrets already issued for its device logins. The sign-in is identified by its expiration time `ends_at`, which
+    /// these secrets share to the microsecond.
     pub(in crate::identity) async fn cancel_device_logins(
         &self,
         user: [u8; 16],
@@ -129,7 +133,8 @@ impl Store {
     }
 }
 
-/// Copies the models and the allow-list of a user's sign-in key, if it has any, to the key of the user's programs.
+/// Copies any model restrictions and IP allow-list from a user's sign-in key to the key that the user's device logins
+/// use.
 async fn inherit_restrictions(tx: &mut DbTransaction, user: [u8; 16]) -> Result<(), StoreError> {
     let key = |origin: &str| keys_where("user_id = $1 AND origin = $2 AND revoked_at IS NULL").bind(user).bind(origin);
     let Some(sign_in) = tx.fetch_optional(key("sign-in")).await? else { return Ok(()) };
@@ -199,8 +204,8 @@ async fn new_secret(
     Ok(secret)
 }
 
-/// Adds a secret to a sign-in key. Unlike a rotation, this sends nothing to the ledger, because each earlier secret
-/// keeps the expiration time that all cached copies already have.
+/// Adds the secret of a new sign-in to the user's sign-in key `id`. Unlike a key rotation, this does not notify the
+/// ledger. Existing secrets keep their expiration times, so cached records stay correct.
 async fn add_secret(
     tx: &mut DbTransaction,
     id: [u8; 16],

@@ -5,11 +5,12 @@ use ledger::model::{BucketLimit, Dimension, QuotaKind, Scope, ScopeKind, TenantL
 use ledger::state::{BucketView, PoolView};
 use std::sync::Arc;
 
-/// The limits other than quotas, indexed by their stored number. The rate limits follow the order of
-/// [`ledger::model::ByRate`].
+/// The limit dimensions other than quotas. A dimension is stored as its index in this array. The rate limits are in the
+/// order of [`ledger::model::ByRate`].
 const DIMENSIONS: [Dimension; 5] =
     [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens, Dimension::Concurrent];
-/// The number of the first quota.
+/// The offset that is added to a quota kind's number to get its stored dimension number. Lower numbers are indexes into
+/// `DIMENSIONS`.
 const QUOTAS: u8 = 16;
 const KINDS: [ScopeKind; 4] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team, ScopeKind::Session];
 
@@ -19,9 +20,10 @@ pub struct ReachedLimit {
     /// The owner of the limit.
     pub owner: ReachedLimitOwner,
     dimension: u8,
-    /// The maximum allowed concurrently, per `per_us`, or per quota window. It is 0 if the value was unknown.
+    /// The value of the limit: a number of concurrent requests, an amount per `per_us`, or an amount per quota window.
+    /// It is 0 if the value was unknown.
     pub max: u64,
-    /// The period of a rate limit, or 0 for other limits.
+    /// The period of a rate limit in microseconds, or 0 for other limits.
     pub per_us: u64,
     /// Whether the limit was set by a provider instead of an operator.
     pub is_provider_limit: bool,
@@ -32,11 +34,11 @@ pub struct ReachedLimit {
 pub enum ReachedLimitOwner {
     /// A model or one of its targets, identified by the label of the pool.
     Pool(Arc<str>),
-    /// A key, user, team or session, identified by the number of its scope type and its ID.
+    /// A key, user, team or session. The fields are the index of its `ScopeKind` in `KINDS`, and its ID.
     Tenant(u8, [u8; 16]),
 }
 
-/// Returns the number under which a dimension is stored.
+/// Returns the number that represents a limit dimension (e.g. tokens or concurrency) in stored decision records.
 pub fn dimension_number(dimension: Dimension) -> u8 {
     match dimension {
         Dimension::Quota(kind) => QUOTAS + kind.number(),
@@ -44,7 +46,8 @@ pub fn dimension_number(dimension: Dimension) -> u8 {
     }
 }
 
-/// Returns the dimension that is stored under a number.
+/// Converts a number from a stored decision record back to its limit dimension. This is the inverse of
+/// `dimension_number`.
 pub fn dimension_from_number(number: u8) -> Dimension {
     let quota = number.checked_sub(QUOTAS).and_then(|kind| QuotaKind::ALL.get(usize::from(kind)));
     quota.map_or_else(|| DIMENSIONS[usize::from(number) % DIMENSIONS.len()], |kind| Dimension::Quota(*kind))
@@ -56,7 +59,7 @@ impl ReachedLimit {
         Self { owner, dimension: dimension_number(dimension), max: 0, per_us: 0, is_provider_limit: false }
     }
 
-    /// Captures a limit of a key, user, team or session.
+    /// Creates a `ReachedLimit` from the current value of the `dimension` limit of a key, user, team or session.
     pub fn for_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
         let reached = Self::unknown(limits.scope.into(), dimension);
         match dimension {
@@ -66,8 +69,8 @@ impl ReachedLimit {
         }
     }
 
-    /// Captures a pool's limit for `dimension`, or its tightest limit if no dimension is given. Returns `None` if the
-    /// pool has no such limit.
+    /// Creates a `ReachedLimit` from the current value of a model pool's `dimension` limit. Without a dimension, uses
+    /// the limit that is closest to exhaustion. Returns `None` if the pool has no such limit.
     pub fn for_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
         let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
         let is_full = pool.common.concurrent.is_some_and(|max| pool.permits_out >= max);

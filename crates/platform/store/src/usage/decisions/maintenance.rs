@@ -10,20 +10,23 @@ use std::time::Duration;
 
 const SLOTS_PER_HOUR: u64 = 3_600_000_000 / SLOT_US;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(300);
-/// The maximum number of pages that one statement deletes, which keeps lock times short.
+/// The maximum number of `decision_pages` rows that one statement deletes, which keeps lock times short.
 const DELETE_BATCH_SIZE: u64 = 200;
 
-/// The idle time after which a slot is unlikely to receive more pages.
+/// How long a time slot must receive no new decision pages before its pages are merged. By then, more pages are
+/// unlikely to arrive.
 const IDLE_US: u64 = 2 * SLOT_US;
-/// The average number of entries per page above which merging gains little.
+/// A time slot's decision pages are merged only if they average fewer entries than this. Merging fuller pages saves
+/// little space.
 const MERGE_THRESHOLD: usize = 256;
 
-/// The retention limits for decisions. The most recent decisions are kept.
+/// The age and size limits for stored decision records, which explain why each request was served or rejected. The
+/// oldest records are deleted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecisionRetention {
     /// The retention period in days. 0 disables the recording of decisions.
     pub days: u64,
-    /// The maximum total size of the pages.
+    /// The maximum total size of the stored decision records, in bytes.
     pub bytes: u64,
 }
 
@@ -39,7 +42,8 @@ pub fn start_decision_cleanup(jobs: &Jobs, database: Database, retention: Decisi
     });
 }
 
-/// Deletes the pages that exceed the retention limits at the time `wall_us`.
+/// Deletes the oldest pages of decision records until the rest are within the age and size limits of `retention`.
+/// `wall_us` is the current time.
 pub(super) async fn remove(database: &Database, retention: DecisionRetention, wall_us: u64) -> Result<(), sqlx::Error> {
     let by_age = (wall_us / SLOT_US).saturating_sub(retention.days.saturating_mul(24 * SLOTS_PER_HOUR));
     let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
@@ -67,7 +71,8 @@ pub(super) async fn remove(database: &Database, retention: DecisionRetention, wa
     Ok(())
 }
 
-/// The slots to which this node has recently added pages.
+/// The ten-second time slots to which this node has recently written pages of decision records. They are tracked so
+/// that their pages can be merged once the slot is idle.
 #[derive(Debug, Default)]
 pub(in crate::usage) struct UnmergedSlots(BTreeMap<u64, UnmergedSlot>);
 
@@ -79,7 +84,8 @@ struct UnmergedSlot {
 }
 
 impl UnmergedSlots {
-    /// Records the number of pages and entries added to each slot.
+    /// Notes that decision pages were written at the time `boot_us`. `added` maps each time slot's number to `(pages
+    /// added, entries added)`.
     pub(in crate::usage) fn record(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
         for (slot, (pages, entries)) in added {
             let unmerged = self.0.entry(slot).or_default();
@@ -87,8 +93,8 @@ impl UnmergedSlots {
         }
     }
 
-    /// Merges the pages of the slots that have become idle. After a failure the pages stay unmerged, which only uses
-    /// more space.
+    /// Merges this node's small decision pages in each time slot that has become idle. A failed merge is not retried,
+    /// because unmerged pages only use more space.
     pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
         let idle: Vec<_> = self.0.extract_if(.., |_, unmerged| boot_us >= unmerged.boot_us + IDLE_US).collect();
         for (slot, UnmergedSlot { pages, entries, .. }) in idle {

@@ -13,17 +13,19 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// The maximum number of heads that stay cached between batches.
+/// The maximum number of decoded `Head`s (the fields that similar decisions share) that the packer keeps cached between
+/// batches.
 const HEADS_MAX: usize = 4_096;
-/// The length of the encoded key ID at the start of a head.
+/// The length of the API key ID with which an encoded `Head` starts: one `Option` tag byte and 16 ID bytes.
 const KEY_BYTES: usize = 17;
 
-/// A buffer that collects decisions and packs them into pages.
+/// A buffer that collects encoded decision records from the journal and packs them into pages, which are the blobs that
+/// the database stores.
 #[derive(Debug, Default)]
 pub(in crate::usage) struct Packer {
     heads: Vec<(Arc<[u8]>, Head)>,
     head_indexes: HashMap<Arc<[u8]>, usize>,
-    /// The index of the most recent head of each key.
+    /// For each encoded API key ID, the index in `heads` of the `Head` that the key's most recent decision used.
     latest: HashMap<[u8; KEY_BYTES], usize>,
     buffered: Vec<BufferedDecision>,
 }
@@ -34,12 +36,13 @@ struct BufferedDecision {
     request: [u8; 16],
     attempt: u8,
     at_us: u64,
-    /// The encoded decision. `details_offset` is the offset of its details.
+    /// The bincode-encoded `Decision`. Its `DecisionDetails` start at `details_offset`.
     bytes: Vec<u8>,
     details_offset: usize,
 }
 
-/// An encoded page, with its slot and its number of decisions.
+/// An encoded page of decision records that is ready to be stored, with the number of its time slot and the number of
+/// decisions in it.
 #[derive(Debug)]
 pub(super) struct PackedPage {
     pub(super) slot: u64,
@@ -96,7 +99,8 @@ impl Packer {
         }
     }
 
-    /// Packs the collected decisions into pages, ordered by slot.
+    /// Encodes the collected decisions as pages of at most `PAGE_MAX` decisions. Each page covers one ten-second time
+    /// slot, and the pages are in time order.
     pub(super) fn pages(&self) -> Vec<PackedPage> {
         let mut by_slot: BTreeMap<u64, Vec<&BufferedDecision>> = BTreeMap::new();
         self.buffered.iter().for_each(|one| by_slot.entry(slot_for_request(&one.request)).or_default().push(one));
@@ -104,8 +108,9 @@ impl Packer {
         chunks.map(|(slot, chunk)| PackedPage { slot, entries: chunk.len(), bytes: self.page(chunk) }).collect()
     }
 
-    /// Returns the index of the head at the start of an encoded decision. A prefix match is sufficient because no
-    /// encoded head is a prefix of another.
+    /// Returns the index in `self.heads` of the `Head` (the fields shared with similar decisions) with which the
+    /// encoded decision `bytes` starts, adding it if it is new. Known heads are matched by byte prefix, which is safe
+    /// because no encoded head is a prefix of another.
     fn head(&mut self, bytes: &[u8]) -> Option<usize> {
         let is_match = |index: &usize| bytes.starts_with(&self.heads[*index].0);
         let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;
@@ -162,7 +167,7 @@ impl Packer {
     }
 }
 
-/// Returns the index of `key` in `list`, appending a new value if the key is absent.
+/// Returns the index that `indexes` maps `key` to. If `key` is new, appends `new()` to `list` and records its index.
 fn intern<K: Eq + Hash, V>(
     indexes: &mut HashMap<K, usize>,
     list: &mut Vec<V>,

@@ -11,7 +11,8 @@ use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
 
-/// The duration of a slot, within which requests are stored together.
+/// The length of a time slot, in microseconds. The decision records of requests that arrive in the same slot are stored
+/// together.
 pub const SLOT_US: u64 = 10_000_000;
 pub(super) const SLOT_MS: u64 = SLOT_US / 1_000;
 
@@ -30,39 +31,44 @@ pub(in crate::usage) const BINCODE_CONFIG: Configuration<LittleEndian, Varint, L
 pub struct Slot {
     /// The slot number, in units of ten seconds since the Unix epoch.
     pub number: u64,
-    /// The distinct heads that the entries share.
+    /// The distinct `Head`s (caller, parameters, limit and error) of the slot's decisions. Entries refer to them by
+    /// index.
     pub heads: Vec<Head>,
     /// The entries, sorted by request and then by attempt.
     pub entries: Vec<Entry>,
 }
 
-/// One decision in a slot.
+/// The decision on one attempt of a request. The fields that it shares with similar decisions are stored once, in
+/// `Slot::heads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The ID of the request.
     pub request: [u8; 16],
     /// The number of the attempt.
     pub attempt: u8,
-    /// The index of the entry's head in the slot.
+    /// The index in `Slot::heads` of the fields that this entry shares with similar decisions.
     pub head: usize,
     /// The node that made the decision.
     pub node: u64,
-    /// The wall-clock time at which capacity was requested.
+    /// The time at which the attempt asked for admission, in microseconds since the Unix epoch.
     pub at_us: u64,
     /// The details that are specific to this entry.
     pub details: DecisionDetails,
 }
 
-/// A page of decisions. `F` is [`DecisionDetails`] or a type with the same encoding.
+/// A batch of decision records from one time slot, stored as one database blob. `F` is [`DecisionDetails`] or a type
+/// with the same encoding.
 #[derive(Encode, Decode)]
 pub(super) struct Page<F> {
-    /// The distinct process components of the request IDs.
+    /// The distinct 6-byte process identifiers that occur in the page's request IDs. Each `Request` refers to one by
+    /// index, to save space.
     pub(super) processes: Vec<[u8; 6]>,
     pub(super) params: Vec<DecisionParams>,
     pub(super) records: Vec<Record<F>>,
 }
 
-/// A group of decisions with the same head.
+/// A group of decisions that have the same caller, parameters, limit and error. These fields are stored once, and
+/// `requests` holds what differs.
 #[derive(Encode, Decode)]
 pub(super) struct Record<F> {
     pub(super) caller: CallerIds,
@@ -72,7 +78,8 @@ pub(super) struct Record<F> {
     pub(super) requests: Vec<Request<F>>,
 }
 
-/// One request in a record: the three components of its ID, and its own details.
+/// The per-request part of a stored decision. The request ID is stored compactly as its arrival time (`ms_in_slot`),
+/// `process` and `counter`.
 #[derive(Encode, Decode)]
 pub(super) struct Request<F> {
     pub(super) ms_in_slot: u64,
@@ -83,7 +90,7 @@ pub(super) struct Request<F> {
     pub(super) details: F,
 }
 
-/// Returns the slot in which a request arrived, derived from the request ID.
+/// Returns the number of the ten-second time slot in which a request arrived, based on the timestamp in its ID.
 pub fn slot_for_request(request: &[u8; 16]) -> u64 {
     arrival_ms(request) / SLOT_MS
 }
@@ -93,8 +100,8 @@ pub(super) fn arrival_ms(request: &[u8; 16]) -> u64 {
 }
 
 impl Slot {
-    /// Builds a slot from pages, each paired with the node that wrote it. Entries that were shipped twice are
-    /// deduplicated. Returns `None` if a page cannot be decoded.
+    /// Decodes the stored pages of the time slot `number`, each given as `(ID of the node that wrote it, bytes)`.
+    /// Duplicate entries for the same attempt are removed. Returns `None` if a page cannot be decoded.
     pub(super) fn from_pages<'a>(number: u64, pages: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
         let mut slot = Self { number, ..Self::default() };
         let mut heads = HashMap::new();
@@ -128,17 +135,18 @@ impl Slot {
         self.number * SLOT_US
     }
 
-    /// Returns the entries of each request, in attempt order.
+    /// Returns one slice per request, which holds the request's entries in attempt order.
     pub fn requests(&self) -> impl Iterator<Item = &[Entry]> {
         self.entries.chunk_by(|one, next| one.request == next.request)
     }
 
-    /// Returns each entry with its head.
+    /// Returns each entry of the slot together with its `Head`, the fields that it shares with similar decisions.
     pub fn decisions(&self) -> impl Iterator<Item = (&Head, &Entry)> {
         self.entries.iter().map(|entry| (&self.heads[entry.head], entry))
     }
 
-    /// Returns the number of requests in this slot that have the same head as `entry`.
+    /// Returns the number of requests in this time slot that have the same caller, parameters, limit and error as
+    /// `entry`.
     pub fn count_similar(&self, entry: &Entry) -> u64 {
         self.entries.iter().filter(|other| other.head == entry.head).map(|other| other.details.count()).sum()
     }

@@ -8,7 +8,7 @@ use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
 use std::sync::Arc;
 
-/// The attempt number that marks the end of a request that got no response from a provider.
+/// A sentinel attempt number for the last decision record of a request that ended without a response from any provider.
 pub const FINAL_ATTEMPT: u8 = u8::MAX;
 
 /// The maximum stored length of a name or message, in bytes.
@@ -17,20 +17,22 @@ const TEXT_MAX: usize = 400;
 /// The outcome of one attempt of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Decision {
-    /// The fields that similar decisions share.
+    /// The caller, parameters, limit and error. They are often identical for many decisions, so the database stores
+    /// them once per group.
     pub head: Head,
     /// The ID of the request, which starts with its arrival time.
     pub request: [u8; 16],
     /// The number of the attempt, or [`FINAL_ATTEMPT`].
     pub attempt: u8,
-    /// The time at which capacity was requested, or at which the request was rejected before that, in microseconds
-    /// since the Unix epoch.
+    /// The time at which the attempt asked for admission, in microseconds since the Unix epoch. For a request that was
+    /// rejected before this step, it is the time of the rejection.
     pub at_us: u64,
     /// The details that are specific to this decision.
     pub details: DecisionDetails,
 }
 
-/// The fields that equal decisions share.
+/// The part of a decision record that is often identical for many requests: the caller, the parameters, the limit
+/// reached and the error. It is stored once for all decisions that share it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Head {
     /// The caller.
@@ -67,7 +69,7 @@ pub struct DecisionParams {
     pub priority: u8,
     /// Whether the request specified the priority instead of inheriting it from its key.
     pub chose_priority: bool,
-    /// The maximum total time that the request may wait.
+    /// The maximum total time that the request may wait in the queue for capacity, in milliseconds.
     pub wait_ms_max: u64,
     /// The input and output prices in nano-USD per thousand tokens, or `None` if the model has no price.
     pub price: Option<[u64; 2]>,
@@ -84,7 +86,7 @@ pub struct RecordedError {
     pub message: Arc<str>,
 }
 
-/// The details that differ between decisions with the same head.
+/// The part of a decision record that is specific to one attempt: its size, its wait and its outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct DecisionDetails {
     /// The capacity that the request needed, or `None` if the request ended before admission.
@@ -100,17 +102,21 @@ pub struct DecisionDetails {
 pub struct RequestSize {
     /// The number of input tokens, as counted by the gateway.
     pub prompt_tokens: u64,
-    /// The amounts to reserve.
+    /// The tokens and the cost that the request reserves against its limits.
     pub reserved: Amounts,
-    /// The cost if the response is as long as the rate limits reserve for.
+    /// The expected cost in nano-USD, assuming that the response uses exactly the output tokens that are reserved
+    /// against the rate limits.
     pub expected_nano_usd: u64,
-    /// The tokens that a quota must have left for the shortest response that justifies an upstream request.
+    /// The minimum number of tokens that a quota must have left to admit the request. It covers the shortest response
+    /// that is still worth an upstream request.
     pub min_tokens: u64,
-    /// The amount that a budget must have left for the shortest response that justifies an upstream request.
+    /// The minimum amount that a budget must have left to admit the request, in nano-USD. It covers the shortest
+    /// response that is still worth an upstream request.
     pub min_nano_usd: u64,
 }
 
-/// The stored form of a [`Spend`].
+/// The tokens and cost that are reserved or charged against limits. This is the form of [`Spend`] that decision records
+/// store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Amounts {
     /// The tokens that count against rate limits.
@@ -123,7 +129,7 @@ pub struct Amounts {
     pub cost_nano_usd: u64,
 }
 
-/// The wait between the request for capacity and the decision.
+/// How long and why a request waited between asking for admission and being admitted or rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Wait {
     /// The cause of the wait.
@@ -137,10 +143,10 @@ pub struct Wait {
 /// The cause of a request's wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub enum WaitCause {
-    /// The request did not wait, because its node decided locally.
+    /// The request did not wait, because the node that received it decided on admission without contacting the leader.
     #[default]
     NoWait,
-    /// The request waited for one round at the leader.
+    /// The request waited only for the Raft leader to process its admission, not for capacity to become free.
     Leader,
     /// The request waited for capacity.
     Capacity,
@@ -175,7 +181,7 @@ pub struct CallDetails {
     pub charged: Amounts,
     /// The time for which the attempt held its capacity.
     pub duration_us: u64,
-    /// The quotas that the attempt counts against; see [`ledger::model::Counted::bit`].
+    /// A bit mask of the quotas that the attempt counts against; see [`ledger::model::Counted::bit`].
     pub quotas: u64,
 }
 
@@ -186,11 +192,12 @@ pub struct RejectionDetails {
     pub retry_ms: u64,
     /// The used amount of the quota that rejected the request.
     pub used: u64,
-    /// The amount of that quota reserved by requests in flight.
+    /// The amount that in-flight requests had reserved from the quota that rejected the request.
     pub reserved: u64,
-    /// The number of identical rejections that followed in a flood and were only counted.
+    /// The number of identical rejections that followed this one during a flood of requests. They were counted here
+    /// instead of being recorded individually.
     pub repeats: u64,
-    /// The period within which the additional rejections occurred.
+    /// The length of the period in which the rejections counted in `repeats` occurred, in microseconds.
     pub repeats_within_us: u64,
 }
 
@@ -220,8 +227,8 @@ impl CallerIds {
         ids.into_iter().filter_map(|(kind, id)| Some(Scope { kind, id: id? }))
     }
 
-    /// Returns the caller's scope that owns a limit. Per-model quotas have scopes that are separate from their owner's
-    /// scope.
+    /// Returns the caller's key, user or team that the limit with the scope `limit` belongs to, if any. A per-model
+    /// quota has a scope of its own, which is mapped back to its owner.
     pub fn limit_owner(self, limit: Scope) -> Option<Scope> {
         let [first, last] = if limit.is_per_model() { limit.owner_ids() } else { [limit.id; 2] };
         self.scopes().find(|scope| scope.kind == limit.kind && (first..=last).contains(&scope.id))
@@ -229,7 +236,8 @@ impl CallerIds {
 }
 
 impl DecisionDetails {
-    /// Returns the number of requests that this decision represents.
+    /// Returns the number of requests that this decision record stands for: 1, plus any identical rejections that were
+    /// only counted.
     pub fn count(&self) -> u64 {
         match self.end {
             AttemptEnd::Rejected(rejection) => rejection.repeats.saturating_add(1),
@@ -237,7 +245,8 @@ impl DecisionDetails {
         }
     }
 
-    /// Returns the time spent waiting for capacity. A round at the leader does not count.
+    /// Returns the time that the request was queued for capacity, in microseconds. Time spent only waiting for the Raft
+    /// leader's response does not count.
     pub fn queued_us(&self) -> u64 {
         if self.wait.cause == WaitCause::Capacity { self.wait.us } else { 0 }
     }

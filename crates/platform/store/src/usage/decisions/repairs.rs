@@ -3,24 +3,26 @@
 use crate::db::Database;
 use crate::db::sql::{Row, sql};
 
-/// The set of attempts that one repair refunded.
+/// A record of a quota refund that was made after a runaway client or a wrong limit. It describes which attempts were
+/// refunded, so that none is refunded twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
     /// The sequence number of the repair, starting at 1.
     pub number: u64,
     /// The owner of the limit that applied to the attempts: `key:ID`, `user:ID`, `team:ID` or `pool:LABEL`.
     pub subject: String,
-    /// The key to which the repair is restricted, if any.
+    /// If set, only the attempts made with this API key were refunded.
     pub key: Option<[u8; 16]>,
-    /// The inclusive start of the wall-clock period in which the attempts requested capacity.
+    /// The inclusive start of the period in which the refunded attempts asked for admission, in wall-clock
+    /// microseconds.
     pub from_us: u64,
-    /// The exclusive end of that period.
+    /// The exclusive end of the period in which the refunded attempts asked for admission, in wall-clock microseconds.
     pub to_us: u64,
-    /// The time before which the attempts had ended.
+    /// Only attempts that had ended before this time were refunded, in wall-clock microseconds.
     pub ended_before_us: u64,
 }
 
-/// Returns all repairs in order.
+/// Returns all recorded quota refunds, ordered by their sequence number.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
@@ -39,7 +41,8 @@ pub async fn repairs(database: &Database) -> Result<Vec<Repair>, sqlx::Error> {
     database.fetch_all(query).await?.iter().map(read).collect()
 }
 
-/// Records a repair before it is applied. Returns `false` if a concurrent repair has taken the same number.
+/// Records a quota refund before it is applied. Returns `false` if a concurrent refund has already taken the same
+/// sequence number.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
@@ -50,7 +53,7 @@ pub async fn claim_repair(database: &Database, repair: &Repair) -> Result<bool, 
     Ok(database.run(insert.bind(repair.from_us).bind(repair.to_us).bind(repair.ended_before_us)).await? > 0)
 }
 
-/// Deletes the record of a repair that was definitely not applied.
+/// Deletes the record of the quota refund `number`. Call this only if the refund was definitely not applied.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.

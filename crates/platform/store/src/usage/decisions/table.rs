@@ -9,18 +9,19 @@ use crate::db::{Database, DbTransaction};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The size of one slot.
+/// The amount of decision data that is stored for one ten-second time slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotSize {
-    /// The slot number.
+    /// The number of the time slot, in units of ten seconds since the Unix epoch.
     pub number: u64,
-    /// The number of entries.
+    /// The number of decision records in the time slot.
     pub entries: u64,
     /// The total size of the slot's pages.
     pub bytes: u64,
 }
 
-/// Writes a node's decisions, and returns the number of pages and entries added to each slot.
+/// Writes the decision records of `node` to the database as pages. Returns a map from each time slot's number to
+/// `(pages added, entries added)`.
 pub(in crate::usage) async fn add_decisions(
     tx: &mut DbTransaction,
     node: u64,
@@ -40,7 +41,7 @@ pub(in crate::usage) async fn add_decisions(
     Ok(added)
 }
 
-/// Returns the sizes of the non-empty slots in a range, in order.
+/// Returns the record count and byte size of each time slot in `numbers` that has decision records, in time order.
 ///
 /// # Errors
 /// Returns an error if the database rejects the operation or is unavailable.
@@ -53,8 +54,8 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
     database.fetch_all(query.bind(numbers.start).bind(numbers.end)).await?.iter().map(read).collect()
 }
 
-/// Returns all decisions in a range of slots, in order. They are loaded into memory, so check their number with
-/// [`slot_sizes`] first.
+/// Loads all decision records of the time slots in `numbers`, in time order. They are all held in memory, so check the
+/// amount with [`slot_sizes`] first.
 ///
 /// # Errors
 /// Returns an error if the database is unavailable or a page is corrupt.
@@ -79,7 +80,8 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
     pages.into_iter().map(slot).collect()
 }
 
-/// Merges a node's pages in a slot into as few pages as possible, so that equal decisions share one record.
+/// Rewrites the decision pages that `node` wrote for the time slot `number` as the fewest possible pages. This saves
+/// space, because the fields that similar decisions share are stored once per page.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut tx = database.begin().await?;
     let delete = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");

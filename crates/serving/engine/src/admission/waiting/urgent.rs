@@ -17,13 +17,15 @@ impl Drop for Batch<'_> {
 }
 
 impl SharedAdmission {
-    /// Starts a batch. Never hold it across an `await`.
+    /// Returns a guard that holds back messages to the leader until it is dropped, so that several changes are sent in
+    /// one message. Never hold the guard across an `await`.
     pub(crate) fn batch(&self) -> Batch<'_> {
         self.lock().open_batches += 1;
         Batch(self)
     }
 
-    /// Returns the round-trip time to a distant leader or majority; `None` if both are nearby.
+    /// Returns the round-trip time to the Raft leader or to a majority of the nodes, whichever is longer. Returns
+    /// `None` if both are close enough for the latency to be negligible.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.leader()?.group().decision_round_trip()
     }
@@ -42,7 +44,8 @@ impl SharedAdmission {
         state.holder.next_message_due(now).filter(|_| state.holder.is_urgent())
     }
 
-    /// Sends the urgent messages that had to keep their spacing from the previous one.
+    /// Runs the loop that sends delayed urgent messages to the leader. A message is delayed to keep a minimum interval
+    /// after the previous one.
     pub(in crate::admission) async fn send_paced(self: Arc<Self>) {
         loop {
             self.paced_send.notified().await;

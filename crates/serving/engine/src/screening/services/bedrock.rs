@@ -64,7 +64,8 @@ pub(super) async fn check(
         .collect())
 }
 
-/// Returns whether any policy in an assessment blocks the content, including policy types that are added later.
+/// Returns whether a Bedrock guardrail assessment contains a `BLOCKED` action. The whole JSON value is searched, so
+/// that policy types that AWS adds in the future are covered too.
 fn is_blocked(assessment: &Value) -> bool {
     match assessment {
         Value::Object(members) => assessment["action"] == "BLOCKED" || members.values().any(is_blocked),
@@ -85,8 +86,9 @@ fn masked_values(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Locates the masked values in a text, because Bedrock reports values without positions. Matches whole words if there
-/// are any, and otherwise every occurrence.
+/// Finds the positions in `text` of the values that Bedrock masked, because Bedrock reports only the values. `masked`
+/// maps each value to its entity type. If a value occurs as a whole word, only those occurrences match; otherwise all
+/// occurrences do.
 fn locate_masked(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
     let mut matches = Vec::new();
     for (value, kind) in masked {

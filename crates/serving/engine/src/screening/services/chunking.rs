@@ -5,20 +5,21 @@ use super::{Failure, Verdict};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 
-/// The overlap in bytes between consecutive chunks of a text, so that no phrase is split.
+/// The number of bytes by which consecutive chunks of a long text overlap, so that a phrase at a chunk boundary still
+/// appears whole in one chunk.
 const OVERLAP_BYTES: usize = 400;
 /// The maximum number of concurrent guardrail calls for one request.
 const CONCURRENCY_MAX: usize = 8;
 
 /// The text of one guardrail call.
 pub(super) struct TextChunk {
-    /// The index of the first text in this chunk.
+    /// The index, in the list of input texts, of the first text that was packed into this chunk.
     pub(super) first: usize,
     pub(super) text: String,
 }
 
-/// Splits a text into overlapping parts of at most `bytes_max` bytes. Each part then also has at most `bytes_max`
-/// characters, however a service counts them.
+/// Splits a text into overlapping parts of at most `bytes_max` bytes. Limiting bytes also satisfies a service that
+/// limits characters, because every character takes at least one byte.
 pub(super) fn split_overlapping(text: &str, bytes_max: usize) -> Vec<&str> {
     let mut all = Vec::new();
     let mut rest = text;
@@ -49,7 +50,7 @@ pub(super) async fn run_concurrently<T>(calls: Vec<BoxFuture<'_, Result<T, Failu
     futures_util::stream::iter(calls).buffered(CONCURRENCY_MAX).try_collect().await
 }
 
-/// Returns a verdict for each of `texts` texts: blocked for the indexes in `blocked`, and clean otherwise.
+/// Returns a list of `texts` verdicts, in which the positions in `blocked` are `Blocked` and all others are `Clean`.
 pub(super) fn block_verdicts(texts: usize, blocked: impl Iterator<Item = usize>) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Clean; texts];
     blocked.for_each(|at| verdicts[at] = Verdict::Blocked);

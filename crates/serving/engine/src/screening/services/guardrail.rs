@@ -27,7 +27,8 @@ struct GuardrailRequest<'a> {
 /// The caller's identity. Fields without a value are omitted.
 #[derive(Default, Serialize)]
 struct CallerMetadata {
-    /// The API key's ID, which reveals no more than LiteLLM's key hash.
+    /// The API key's ID, which is sent in place of the key hash that LiteLLM puts in this field. Like a hash, it does
+    /// not reveal the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     user_api_key_hash: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -14,7 +14,8 @@ const COOLDOWN_US: u64 = 10_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Health {
     state: Mutex<State>,
-    /// The time until which texts are sent one at a time, because the service rejected a list.
+    /// The boot clock time until which each text is sent to the service in a separate request. It is set when an older
+    /// Presidio version rejects a request with several texts.
     pub(super) single_text_until_us: AtomicU64,
 }
 
@@ -23,7 +24,8 @@ struct State {
     failures: u32,
     open_until_us: u64,
     is_trial_running: bool,
-    /// Whether the service has rejected the texts of a request since its last verdict.
+    /// Whether the service has rejected a request's input as invalid since its last successful call. The flag ensures
+    /// that only the first such rejection is logged.
     has_rejected: bool,
 }
 
@@ -46,8 +48,8 @@ impl CallPermit {
         Some(Self { health: health.clone(), is_trial })
     }
 
-    /// Records the outcome. Returns `true` if it is worth logging: the first failure, the failure that opens the
-    /// circuit breaker, or the first success after failures.
+    /// Records whether the call to the guardrail service succeeded. Returns `true` if the outcome is worth logging: the
+    /// first failure, the failure that opens the circuit breaker, or the first success after failures.
     pub(super) fn record_outcome(self, is_ok: bool, now_us: u64) -> bool {
         let mut state = self.health.state.lock();
         if is_ok {
@@ -59,8 +61,8 @@ impl CallPermit {
         state.failures == 1 || state.failures == FAILURES_MAX
     }
 
-    /// Records that the service rejected these particular texts, which does not affect its health. Returns `true` for
-    /// the first such rejection since the last verdict.
+    /// Records that the service rejected this call's input as invalid, which does not count toward its circuit breaker.
+    /// Returns `true` if this is the first rejection since the last successful call, and so is worth logging.
     pub(super) fn record_rejection(self) -> bool {
         !std::mem::replace(&mut self.health.state.lock().has_rejected, true)
     }

@@ -38,8 +38,8 @@ use verdict_cache::VerdictCache;
 
 /// The maximum number of services whose health is tracked.
 const SERVICES_MAX: usize = 1_000;
-/// The maximum time that `tokligence-names` can take to describe its model. A new TLS connection and the request take
-/// three round trips, 1.2 s at 400 ms.
+/// The timeout for fetching model information from the `tokligence-names` name detection service. It allows for a new
+/// TLS connection plus the request, which take three round trips, or 1.2 s at a round-trip time of 400 ms.
 const MODEL_INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An external guardrail service and the API that it uses.
@@ -49,7 +49,7 @@ pub(crate) enum Filter<'a> {
     Guardrail(&'a Service),
     /// The Presidio analyzer API.
     Presidio(&'a Service),
-    /// The `tokligence-names` API.
+    /// The API of `tokligence-names`, this project's service for detecting names in text.
     Names(&'a Service),
     PromptShields(&'a Service),
     Bedrock(&'a Service),
@@ -80,10 +80,10 @@ pub(crate) enum Verdict {
     Clean,
     /// The text has these matches, sorted by start position. Matches can be nested.
     Found(Arc<[Match]>),
-    /// The text must be replaced with this text.
+    /// The guardrail rewrote the text. The value is the replacement to use instead of the original.
     Changed(Arc<str>),
-    /// The text is blocked, along with the others in the same call. The service does not identify the offending text,
-    /// so the first text gets this verdict.
+    /// The service blocked the batch of texts that were sent in one call. It does not identify the offending text, so
+    /// this verdict is assigned to the first text of the batch.
     Blocked,
     /// The request had too much new text to check completely. The inner verdict applies to the part that was checked.
     Partial(Box<Verdict>),
@@ -164,8 +164,8 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Returns the initial hash state for verdict cache keys. It covers everything except the text that affects a
-    /// verdict.
+    /// Returns a SHA-256 hasher that is preloaded with everything that affects a verdict other than the text, such as
+    /// the service's settings. Callers add the text to get its verdict cache key.
     fn hash(self, source: Source<'_>) -> Sha256 {
         let service = self.service();
         let (name, is_response) = match self {
@@ -189,8 +189,8 @@ impl<'a> Filter<'a> {
 #[derive(Debug)]
 pub struct Services {
     client: Client,
-    /// The health of each service, keyed by its settings. A rule whose timeout is too short therefore cannot disable
-    /// the service for other rules.
+    /// The circuit breaker state of each service, keyed by the service's serialized settings. Rules with different
+    /// settings get separate breakers, so a rule whose timeout is too short cannot disable the service for other rules.
     health: Mutex<HashMap<String, Arc<Health>>>,
     cache: Mutex<VerdictCache>,
     variables: CloudVariables,

@@ -10,8 +10,8 @@ use serde_json::json;
 
 const PATH: &str = "/moderations";
 const MODEL: &str = "omni-moderation-latest";
-/// The maximum bytes per input, and the maximum inputs per request. The SDK documents no limits, so these values just
-/// keep requests small.
+/// The maximum size in bytes of one input to the moderation API. OpenAI's SDK documents no limits, so this value and
+/// `INPUTS_MAX` are chosen only to keep requests small.
 const INPUT_BYTES_MAX: usize = 10_000;
 const INPUTS_MAX: usize = 32;
 

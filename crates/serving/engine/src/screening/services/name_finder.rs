@@ -15,7 +15,7 @@ const NOT_READ: &str = "NOT_READ";
 /// The description of the model that `tokligence-names` runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NamesModel {
-    /// The model's name on the hub, or its folder.
+    /// The name of the model on the Hugging Face Hub, or the local directory that it was loaded from.
     pub model: String,
     /// The throughput that the service measured at startup.
     pub characters_per_second: u64,

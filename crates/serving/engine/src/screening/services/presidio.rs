@@ -17,8 +17,8 @@ use std::sync::atomic::Ordering;
 pub(super) const PATH: &str = "/analyze";
 /// The maximum number of concurrent requests to a service that accepts one text at a time.
 const CONCURRENCY_MAX: usize = 8;
-/// The time for which no list is sent to a service that rejected one. Lists are then tried again, because the service
-/// may have been upgraded.
+/// How long to send one text per request after a Presidio service has rejected a request with several texts. Batching
+/// is then tried again, because the service may have been upgraded.
 const LIST_RETRY_DELAY_US: u64 = 3_600_000_000;
 
 #[derive(Serialize)]
@@ -31,7 +31,7 @@ struct AnalyzeRequest<'a, T> {
     entities: &'a [String],
 }
 
-/// A match as Presidio reports it. Positions are in characters, as Python counts them.
+/// A match as Presidio reports it. `start` and `end` are offsets in Unicode code points, not bytes.
 #[derive(Deserialize)]
 pub(super) struct PresidioMatch {
     pub(super) entity_type: String,
@@ -76,8 +76,8 @@ fn analyze_request<T>(service: &Service, text: T) -> AnalyzeRequest<'_, T> {
     AnalyzeRequest { text, language: &service.language, score_threshold, entities: &service.entities }
 }
 
-/// Builds a verdict from the matches that meet the service's entity and score filters, converting their positions to
-/// bytes.
+/// Converts the matches that Presidio found in `text` to a verdict. Keeps only matches with a configured entity type
+/// and the minimum score, and converts their character offsets to byte offsets.
 pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<PresidioMatch>) -> Result<Verdict, Failure> {
     let wrong =
         || Failure::Service("the service returned a match with an invalid position or no entity type".to_owned());

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 const BOUNDARY: &str = "tokligence-trial";
 
 impl Client {
-    /// Returns the result for the first endpoint type that the model supports.
+    /// Tests a model on endpoint types other than chat and embeddings, such as speech or rerank. Returns the result of
+    /// the first test that succeeds, or `None` if none does.
     pub(super) async fn check_other_endpoints(&self, target: &Target, model: &str) -> Option<ModelCheckResult> {
         for kind in KINDS {
             let (Some(path), Some((media_type, body))) = (target.endpoint_path(kind, model), request(kind, model))

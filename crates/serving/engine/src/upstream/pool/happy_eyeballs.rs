@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// The delay before the next address is also tried, as the RFC recommends. Earlier attempts continue, so a long round
-/// trip cannot make them fail.
+/// The delay before a connection attempt to the host's next address starts, as RFC 8305 recommends. Earlier attempts
+/// keep running, so a slow network does not make them fail.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Tries every address, and returns the first connection. The attempts are spaced so that all start in the first half
-/// of `timeout`.
+/// Races staggered TCP connection attempts to `addresses`, and returns the first that succeeds. All attempts start
+/// within the first half of `timeout`.
 pub(super) async fn connect(addresses: Vec<SocketAddr>, timeout: Duration) -> io::Result<TcpStream> {
     let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
     let delay = ATTEMPT_DELAY.min(timeout / 2 / count);

@@ -23,8 +23,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time for which a connection counts as new. A server does not close a connection as idle this soon after
-/// accepting it.
+/// The age up to which an unused connection counts as new. Servers do not close such a young connection for being idle,
+/// so a close within this time is a real failure.
 ///
 /// The time is measured locally, from the end of the handshake.
 const NEW_CONNECTION_AGE_MAX: Duration = Duration::from_millis(500);
@@ -33,7 +33,8 @@ pub(super) struct Http1 {
     sender: http1::SendRequest<reqwest::Body>,
     /// The future that performs the connection's I/O, or `None` once the connection is closed.
     driver: Option<http1::Connection<TokioIo<Box<dyn Socket>>, reqwest::Body>>,
-    /// The core whose reactor watches the socket.
+    /// The index of the per-core runtime that opened the connection, and whose I/O reactor the socket is registered
+    /// with.
     core: usize,
     opened: Instant,
     connect_time: Duration,
@@ -82,7 +83,8 @@ impl Http1 {
         self.idle_since.elapsed()
     }
 
-    /// Reads and writes as far as the socket allows. hyper reports errors through the response or its body.
+    /// Polls the connection once to make progress on its I/O, and marks it as closed if it has ended. Errors are
+    /// ignored here, because hyper also reports them through the response or its body.
     fn drive(&mut self, cx: &mut Context<'_>) {
         if self.driver.as_mut().is_some_and(|driver| Pin::new(driver).poll(cx).is_ready()) {
             self.driver = None;
@@ -140,7 +142,8 @@ fn is_close(error: &hyper::Error) -> bool {
         || matches!(socket_error, Some(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof))
 }
 
-/// A response body that drives its connection, and releases the connection at its end.
+/// An HTTP/1.1 response body that performs its connection's I/O while it is polled, and returns the connection to the
+/// pool when it ends.
 struct ResponseBody {
     /// The response body. It is dropped before the connection, so that hyper either finishes an abandoned body or
     /// closes the connection.

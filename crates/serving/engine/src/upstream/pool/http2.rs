@@ -28,8 +28,8 @@ const STREAMS_MAX: u32 = 100;
 /// client uses.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The connection's flow control window. It is larger than all stream windows combined, so that paused streams can
-/// never exhaust it.
+/// The HTTP/2 flow control window of the whole connection. It is larger than all stream windows combined, so that
+/// streams whose clients have stopped reading can never block the other streams.
 const CONNECTION_WINDOW_BYTES: u32 = 2 * STREAMS_MAX * STREAM_WINDOW_BYTES;
 
 /// The time for which in-flight frames of a canceled stream are ignored. It is far longer than any supported round
@@ -118,8 +118,8 @@ impl Http2 {
         }
     }
 
-    /// Returns whether `error` is a failure of the whole connection that another request has already counted toward the
-    /// circuit breaker.
+    /// Returns whether `error` is a connection-wide failure that another request has already counted toward the circuit
+    /// breaker. The first call for such a failure returns `false` and marks it as counted.
     fn is_duplicate_failure(&self, error: &h2::Error) -> bool {
         (error.is_io() || error.is_go_away()) && self.is_failure_counted.swap(true, Ordering::Relaxed)
     }

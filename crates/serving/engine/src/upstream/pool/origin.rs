@@ -49,8 +49,9 @@ struct State {
     /// The requests that wait for a connection. Enough connections are always being opened to serve all of them.
     waiters: VecDeque<Waiter>,
     connecting: usize,
-    /// The number of requests that the last new connection could carry. Until TLS has negotiated a protocol, one
-    /// connection is assumed to carry all.
+    /// The estimated number of concurrent requests that a new connection can carry, taken from the last connection that
+    /// was opened. Before the first TLS connection reveals whether the server supports HTTP/2, it is unlimited, so that
+    /// only one connection is opened.
     requests_per_connection: usize,
 }
 
@@ -87,15 +88,15 @@ impl Origin {
         connection.await.unwrap_or_else(|dropped| Err(CallFailure::connect(dropped)))
     }
 
-    /// Returns whether the pool has an idle or shared connection. A connection that the server has just closed may
-    /// still be counted.
+    /// Returns whether this origin has an idle HTTP/1.1 connection or any HTTP/2 connection. A connection that the
+    /// server has just closed may still be counted.
     pub(super) fn is_warm(&self) -> bool {
         let state = self.state.lock();
         !state.multiplexed.is_empty() || state.idle.iter().any(|idle| !idle.is_empty())
     }
 
-    /// Waits until one more connection has been opened, or has failed to open. All callers share one attempt, and none
-    /// reserves it.
+    /// Opens a connection for the pool without reserving it, and waits until the attempt succeeds or fails. If a
+    /// connection is already being opened, waits for that attempt instead.
     pub(super) async fn warm_up(self: Arc<Self>) {
         let attempt_ended = self.attempt_ended.notified();
         let is_first = {
@@ -218,13 +219,14 @@ impl State {
         }
     }
 
-    /// Returns the number of waiters that the connections being opened cannot carry.
+    /// Returns the number of waiting requests beyond those that the connections currently being opened will be able to
+    /// serve.
     fn uncovered_waiters(&self) -> usize {
         self.waiters.len().saturating_sub(self.connecting.saturating_mul(self.requests_per_connection))
     }
 
-    /// Fails the waiters that depended on a connection which could not be opened. Only the first failure counts toward
-    /// the circuit breaker.
+    /// Fails the waiting requests that were relying on a connection that could not be opened. All but the first are
+    /// marked as duplicates, so that the circuit breaker counts a single failure.
     fn fail_uncovered_waiters(&mut self, mut failure: CallFailure) {
         for waiter in self.waiters.drain(..self.uncovered_waiters()) {
             failure.is_duplicate |= waiter.send(Err(failure.clone())).is_ok();

@@ -13,19 +13,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The length of a tick. Inactivity is counted in ticks instead of read from a clock, so that a pause of this process
-/// is not blamed on the server.
+/// The interval at which an HTTP/2 connection is checked for incoming data. Inactivity is measured by counting these
+/// ticks instead of reading a clock, so that a pause of this process is not mistaken for an unresponsive server.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The number of ticks without incoming data after which a PING is sent.
 const PING_AFTER_TICKS: u32 = 3;
 
-/// The number of ticks without incoming data after which new requests use another connection. With a round trip above 2
-/// s, this only opens an extra connection.
+/// The number of one-second ticks without incoming data after which the connection takes no new requests, because its
+/// PING has gone unanswered for 2 s. If the network is merely slow, the only cost is one extra connection.
 const OVERDUE_AFTER_TICKS: u32 = 5;
 
-/// The number of ticks without incoming data after which the connection is closed. The PING has had 5 s by then, and
-/// the last byte arrived at most 9 s ago.
+/// The number of one-second ticks without incoming data after which the connection is considered dead and is closed. By
+/// then the PING has gone unanswered for 5 s, and the last byte arrived at most 9 s ago.
 const DEAD_AFTER_TICKS: u32 = 8;
 
 /// The state that the pool shares with the connection's task.
@@ -34,7 +34,8 @@ pub(super) struct Liveness {
     /// The number of reserved streams.
     pub(super) streams: AtomicUsize,
     pub(super) is_ping_overdue: AtomicBool,
-    /// Whether bytes arrived since the last tick. Any byte counts, because a PING can wait behind a large upload.
+    /// Whether any bytes have arrived since the last keepalive check. Any data shows that the server is alive, which
+    /// matters because a PING can be delayed behind a large upload.
     has_received: AtomicBool,
     is_dead: AtomicBool,
 }

@@ -118,12 +118,14 @@ fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind
 /// The part of a request body that is still to be sent.
 struct Upload {
     pending: Option<(reqwest::Body, SendStream<Bytes>)>,
-    /// The number of bytes queued since flow control last had spare capacity.
+    /// The number of request body bytes that have been passed to h2 since the upload last waited for flow control
+    /// capacity.
     queued_bytes: usize,
 }
 
 impl Upload {
-    /// Sends as much as possible. If the upload fails, the stream is reset, and the response reports that.
+    /// Sends as much of the request body as flow control currently allows. Errors are ignored here, because a failed
+    /// upload resets the stream, and the response then reports the error.
     fn drive(&mut self, cx: &mut Context<'_>) {
         if self.poll_send(cx).is_ready() {
             self.pending = None;
