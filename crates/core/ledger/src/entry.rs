@@ -3,6 +3,7 @@
 
 mod amounts;
 mod messages;
+mod outcomes;
 mod replicas;
 mod report_split;
 mod session;
@@ -13,15 +14,15 @@ pub use messages::{
 };
 
 pub use amounts::{Amounts, PoolReport, RateReport, Refund};
+pub use outcomes::{ApplyResult, Effect, Hold, Outcome, Retry};
 pub use replicas::{
     EngineMetrics, Guarantee, Prefix, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed, ReplicaSettings,
 };
 pub use session::SessionStart;
 
 use crate::model::{
-    ByRate, CallerAmounts, CircuitLimits, CountedQuotas, Credential, DegradedMode, Dimension, Epoch, FirewallRules,
-    Incarnation, LocalClock, ModelList, NodeId, PoolId, PoolLimits, QuotaKind, QuotaWindow, Scope, Spend, TenantLimits,
-    Tenants, TimeRuleChange,
+    ByRate, CallerAmounts, CircuitLimits, Credential, DegradedMode, Epoch, FirewallRules, Incarnation, ModelList,
+    NodeId, PoolId, PoolLimits, QuotaKind, Scope, Spend, TenantLimits, Tenants, TimeRuleChange,
 };
 use crate::time::Stamp;
 use std::sync::Arc;
@@ -492,134 +493,4 @@ pub struct ReservationEnd {
     /// limits). Otherwise 0.
     #[serde(skip_serializing_if = "is_zero")]
     pub requests: u64,
-}
-
-/// The result of applying a log entry.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct ApplyResult {
-    /// The position of the entry in the log.
-    pub position: LogPos,
-    /// Whether the entry was ignored because its proposer's term had ended.
-    pub is_void: bool,
-    /// The outcome of each operation, in order.
-    pub outcomes: Vec<Outcome>,
-    /// The events that components outside the ledger need to handle.
-    pub effects: Vec<Effect>,
-}
-
-/// An event that results from applying an entry and is handled outside the ledger. Only the leader acts on effects.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// A quota's usage reached a threshold for the first time in its window.
-    QuotaReached {
-        /// The tenant that owns the quota.
-        scope: Scope,
-        /// The quota that reached the threshold.
-        kind: QuotaKind,
-        /// The number of the quota window, such as the day or month, in which the threshold was reached.
-        window: u64,
-        /// The threshold, as a percentage of the quota.
-        percent: u8,
-        /// The amount of the quota that has been used in the current quota window.
-        used: u64,
-        /// The quota's limit.
-        limit: u64,
-    },
-}
-
-/// The result of applying one operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The operation succeeded.
-    Done,
-    /// The operation succeeded for the pool with this ID.
-    Pool(PoolId),
-    /// The node's process was registered. The payload is the incarnation that identifies this run of the process.
-    Up(Incarnation),
-    /// The operation was ignored because it refers to an outdated lease. The payload is the epoch of the node's current
-    /// lease, or `None` if that run of the node's process has ended too.
-    Stale(Option<Epoch>),
-    /// The reservation succeeded. The payload describes the capacity that was reserved.
-    Reserved(Hold),
-    /// The pool has insufficient capacity, and nothing was reserved.
-    Short,
-    /// A tenant's limit rejected the request, and nothing was reserved.
-    Refused {
-        /// The tenant that owns the limit.
-        scope: Scope,
-        /// The limit that rejected the request.
-        dimension: Dimension,
-        /// The earliest time at which a retry can succeed.
-        retry: Retry,
-    },
-    /// The operation had no effect because its target is missing or has changed, or because it was already applied.
-    Nothing,
-}
-
-/// The earliest time at which a retry of a rejected request can succeed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retry {
-    /// A retry can succeed at this ledger time.
-    At(Stamp),
-    /// A retry can succeed when the daily quota resets.
-    NextDay,
-    /// A retry can succeed when the monthly quota resets.
-    NextMonth,
-    /// A retry can succeed when the weekly quota resets.
-    NextWeek,
-    /// A retry can succeed when this quarter hour starts, counted from the Unix epoch.
-    Quarter(u64),
-    /// A retry can succeed when another of the tenant's requests completes.
-    OnRelease,
-    /// The request can never succeed under this limit, which allows at most this amount.
-    Never(u64),
-    /// The request can never succeed. Either its session was stopped, or a lifetime quota will not have enough left
-    /// even after the running requests complete.
-    Ended,
-}
-
-impl Retry {
-    /// Returns the `Retry` for the moment when the quota `kind` resets. `window` is the number of the quota's current
-    /// window, and `clock` is the tenant's custom time zone, if it has one.
-    pub fn at_window_reset(clock: Option<LocalClock>, kind: QuotaKind, window: u64) -> Self {
-        match (kind.window(), clock) {
-            (QuotaWindow::Total, _) => Self::Ended,
-            (QuotaWindow::Hour, None) => {
-                Self::Quarter(LocalClock { ahead: 0, since: 0 }.next_window_start(kind, window))
-            }
-            (_, Some(clock)) => Self::Quarter(clock.next_window_start(kind, window)),
-            (QuotaWindow::Day, None) => Self::NextDay,
-            (QuotaWindow::Week, None) => Self::NextWeek,
-            (QuotaWindow::Month, None) => Self::NextMonth,
-        }
-    }
-}
-
-/// The result of a successful reservation: the pool capacity that was reserved, and what remains of the caller's
-/// quotas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Hold {
-    /// The pool capacity that was reserved. The node adds it to its own usage counters when it starts the request.
-    pub amounts: Amounts,
-    /// Whether capacity is also reserved from the limits of an API key, user or team. If so, the node must report when
-    /// the reservation ends.
-    pub holds_tenant_limits: bool,
-    /// The tokens left in the caller's token quota that has the least remaining, or `None` if the caller has no token
-    /// quota.
-    pub quota_left: Option<u64>,
-    /// The amount left in the caller's budget that has the least remaining, in nano-USD, or `None` if the caller has no
-    /// budget.
-    pub budget_left: Option<u64>,
-    /// The session's remaining budget in nano-USD, followed by its remaining tokens.
-    pub session_left: [Option<u64>; 2],
-    /// The 100 ms slot of ledger time in which the reservation was made. Any unused capacity is later reported as a
-    /// refund for this slot.
-    pub slot: u64,
-    /// The quotas that the reservation counts toward.
-    pub counted_quotas: CountedQuotas,
-    /// The amounts that were granted, if this reservation is a slice: capacity reserved in advance from all of a
-    /// caller's limits to cover many requests.
-    pub slice: Option<CallerAmounts>,
-    /// The replica that the request was placed on, if any. The node must report the end of a placed request.
-    pub replica: Option<ReplicaId>,
 }

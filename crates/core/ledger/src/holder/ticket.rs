@@ -1,0 +1,89 @@
+//! The record of an admitted request, which the request keeps until it is settled or released.
+
+use crate::entry::{Amounts, ReplicaId};
+use crate::model::{CountedQuotas, Epoch, PoolId, Spend};
+use crate::time::BootTime;
+
+/// Permission to send one request upstream. A ticket must be settled or returned exactly once.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Ticket {
+    pub(super) pool: PoolId,
+    pub(super) epoch: Epoch,
+    pub(super) amounts: Amounts,
+    pub(super) slot: u64,
+    /// The total number of the pool's tokens that this node had spent under the lease when it issued the ticket,
+    /// including this request's tokens.
+    pub(super) tokens_spent: u64,
+    /// The time at which the ticket was issued.
+    pub(super) issued_at: BootTime,
+    /// The sequence number of the reservation that covers this request against its caller's limits, if any. It is
+    /// either the request's own reservation or one shared by many requests (a caller slice).
+    pub(super) seq: Option<u64>,
+    /// The request's maximum usage.
+    pub(super) max_usage: Spend,
+    pub(super) remaining_quota: RemainingQuota,
+    pub(super) source: TicketSource,
+    pub(super) send_by: BootTime,
+    pub(super) replica: Option<ReplicaId>,
+    pub(super) is_batch: bool,
+}
+
+/// The node's view of a caller's remaining quotas after a request was admitted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemainingQuota {
+    /// The tokens remaining in the smallest token quota.
+    pub tokens: Option<u64>,
+    /// The amount remaining in the smallest budget, in nano-USD.
+    pub budget: Option<u64>,
+    /// The session's remaining budget in nano-USD, and its remaining tokens.
+    pub session: [Option<u64>; 2],
+    /// The quotas that the request counts toward.
+    pub counted: CountedQuotas,
+}
+
+/// The source of a ticket's capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TicketSource {
+    /// The node's lease, or a grant from the leader.
+    Lease,
+    /// The node's fixed share of the pool in `fair_share` mode, which it can use without the leader.
+    Share,
+    /// No source, because limits are not being enforced.
+    Unlimited,
+}
+
+impl Ticket {
+    /// Returns the sequence number of the reservation that covers this request against its caller's limits, if there is
+    /// one.
+    pub fn reservation(&self) -> Option<u64> {
+        self.seq
+    }
+
+    /// Returns the replica that the request was placed on, if any.
+    pub fn replica(&self) -> Option<ReplicaId> {
+        self.replica
+    }
+
+    /// Returns the caller's remaining quotas.
+    pub fn remaining_quota(&self) -> RemainingQuota {
+        self.remaining_quota
+    }
+
+    /// Returns the epoch of the lease that issued the ticket.
+    pub fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Returns the total number of the pool's tokens that the node had spent under its lease when it issued this
+    /// ticket, including this request's tokens. If the node is lost, the last such value in its journal shows how much
+    /// of its leased capacity was never spent.
+    pub fn tokens_spent(&self) -> u64 {
+        self.tokens_spent
+    }
+
+    /// Returns whether the ticket was issued without a lease or the leader, either from the node's fixed share of the
+    /// pool or because the pool failed open.
+    pub fn is_without_lease(&self) -> bool {
+        self.source != TicketSource::Lease
+    }
+}
